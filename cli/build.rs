@@ -4,15 +4,9 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 fn main() -> io::Result<()> {
-    let variable = |name| {
-        env::var_os(name)
-            .map(PathBuf::from)
-            .ok_or(io::ErrorKind::NotFound)
-    };
+    let variable = |name| env::var_os(name).map(PathBuf::from).ok_or(io::ErrorKind::NotFound);
     // The tests start `pm` thousands of times. At a fixed address, it need not relocate 600,000 pointers each time.
-    if variable("PROFILE")? == Path::new("debug")
-        && variable("CARGO_CFG_TARGET_OS")? == Path::new("linux")
-    {
+    if variable("PROFILE")? == Path::new("debug") && variable("CARGO_CFG_TARGET_OS")? == Path::new("linux") {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }
     let root = variable("CARGO_MANIFEST_DIR")?.join("..");
@@ -23,10 +17,7 @@ fn main() -> io::Result<()> {
             let path = directory.join(entry?.file_name());
             if root.join(&path).is_dir() {
                 directories.push(path);
-            } else if path
-                .extension()
-                .is_some_and(|found| found == "md" || found == "png")
-            {
+            } else if path.extension().is_some_and(|found| found == "md" || found == "png") {
                 paths.push(path);
             }
         }
@@ -38,8 +29,5 @@ fn main() -> io::Result<()> {
     };
     let entries: String = paths.iter().map(entry).collect();
     println!("cargo::rerun-if-changed=../docs");
-    fs::write(
-        variable("OUT_DIR")?.join("manual.rs"),
-        format!("&[{entries}]"),
-    )
+    fs::write(variable("OUT_DIR")?.join("manual.rs"), format!("&[{entries}]"))
 }

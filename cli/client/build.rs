@@ -11,15 +11,10 @@ fn main() -> io::Result<()> {
     for entry in fs::read_dir(CATALOG)? {
         let path = entry?.path();
         if path.extension().is_some_and(|end| end == "yml") {
-            entries.push(format!(
-                "include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/\", {path:?})),"
-            ));
+            entries.push(format!("include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/\", {path:?})),"));
         }
     }
     entries.sort();
     let output = env::var_os("OUT_DIR").ok_or(io::ErrorKind::NotFound)?;
-    fs::write(
-        Path::new(&output).join("catalog.rs"),
-        format!("&[{}]", entries.concat()),
-    )
+    fs::write(Path::new(&output).join("catalog.rs"), format!("&[{}]", entries.concat()))
 }

@@ -20,10 +20,7 @@ use common::manifest::{Fault, Setting, SettingValue};
 use self::flags::{ConfigurationArguments, NodeArguments};
 
 /// The default locations; the first file that exists is read.
-const DEFAULT_PATHS: [&str; 2] = [
-    "/etc/paasmaker/paasmaker.yml",
-    "/etc/paasmaker/paasmaker.yaml",
-];
+const DEFAULT_PATHS: [&str; 2] = ["/etc/paasmaker/paasmaker.yml", "/etc/paasmaker/paasmaker.yaml"];
 /// The keys whose values may be mappings.
 const TAGS: &str = "tags";
 const LIMITS: &str = "default_limits";
@@ -33,10 +30,7 @@ const FILE_MAX_BYTES: u64 = 256 * 1024;
 const DEFAULT_DATA_DIRECTORY: &str = "/var/lib/paasmaker";
 
 /// The settings of flags and variables, then those of the file.
-pub(crate) fn settings(
-    configuration: &ConfigurationArguments,
-    overrides: NodeSettings,
-) -> CommandResult<NodeSettings> {
+pub(crate) fn settings(configuration: &ConfigurationArguments, overrides: NodeSettings) -> CommandResult<NodeSettings> {
     let file = match &configuration.config {
         Some(path) => read(path)?,
         None => match existing_files(DEFAULT_PATHS.map(Path::new))[..] {
@@ -44,9 +38,7 @@ pub(crate) fn settings(
             [path] => read(path)?,
             [path, other, ..] => {
                 let (chosen, other) = (path.display(), other.display());
-                write_stderr(&format!(
-                    "notice: ignored {other}, because {chosen} exists too"
-                ));
+                write_stderr(&format!("notice: ignored {other}, because {chosen} exists too"));
                 read(path)?
             }
         },
@@ -56,19 +48,14 @@ pub(crate) fn settings(
 
 /// The data directory of these settings.
 pub(crate) fn data_directory(settings: &NodeSettings) -> PathBuf {
-    settings
-        .data_dir
-        .clone()
-        .unwrap_or_else(|| PathBuf::from(DEFAULT_DATA_DIRECTORY))
+    settings.data_dir.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_DATA_DIRECTORY))
 }
 
 /// The files that exist, or whose existence cannot be checked.
 fn existing_files<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Vec<&'a Path> {
     let is_absent = |error: std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
     let paths = paths.into_iter();
-    paths
-        .filter(|path| !fs::metadata(path).is_err_and(is_absent))
-        .collect()
+    paths.filter(|path| !fs::metadata(path).is_err_and(is_absent)).collect()
 }
 
 fn read(path: &Path) -> CommandResult<NodeSettings> {
@@ -78,11 +65,7 @@ fn read(path: &Path) -> CommandResult<NodeSettings> {
         .and_then(|file| file.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes))
         .map_err(|error| CommandError::file(&action, &error))?;
     if bytes.len() as u64 > FILE_MAX_BYTES {
-        return Err(CommandError::new(
-            code::FILE,
-            action,
-            format!("the file is larger than {FILE_MAX_BYTES} bytes"),
-        ));
+        return Err(CommandError::new(code::FILE, action, format!("the file is larger than {FILE_MAX_BYTES} bytes")));
     }
     let (text, faults) = match common::text::decode(&bytes) {
         Ok(text) => match parse(&text) {
@@ -92,9 +75,7 @@ fn read(path: &Path) -> CommandResult<NodeSettings> {
         Err(unread) => (unread.readable.clone(), vec![Fault::from(unread)]),
     };
     let error = CommandError::faults(code::CONFIGURATION_INVALID, action, path, &text, faults);
-    Err(error.next(
-        "correct the file; `pm agent --help` and docs/reference/configuration.md list the keys",
-    ))
+    Err(error.next("correct the file; `pm agent --help` and docs/reference/configuration.md list the keys"))
 }
 
 /// Parses the settings. An empty file has none.
@@ -102,27 +83,18 @@ fn parse(text: &str) -> Result<NodeSettings, Vec<Fault>> {
     let flags = NodeArguments::augment_args(Command::new("settings").no_binary_name(true))
         // Variables were read before, and take precedence over the file.
         .mut_args(|flag| flag.env(None::<&'static str>));
-    let keys: Vec<&str> = flags
-        .get_arguments()
-        .map(|flag| flag.get_id().as_str())
-        .collect();
+    let keys: Vec<&str> = flags.get_arguments().map(|flag| flag.get_id().as_str()).collect();
     let mut settings = NodeSettings::default();
     let mut faults = Vec::new();
     for setting in common::manifest::settings(text, &keys)? {
-        let flag = flags
-            .get_arguments()
-            .find(|flag| *flag.get_id() == setting.key);
+        let flag = flags.get_arguments().find(|flag| *flag.get_id() == setting.key);
         match flag.map(|flag| value(&flags, flag, &setting)) {
             Some(Ok(value)) => settings = settings.or(value),
             Some(Err(reason)) => faults.push(setting.fault(reason)),
             None => {}
         }
     }
-    if faults.is_empty() {
-        Ok(settings)
-    } else {
-        Err(faults)
-    }
+    if faults.is_empty() { Ok(settings) } else { Err(faults) }
 }
 
 /// The settings with only this one set.
@@ -140,14 +112,8 @@ fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings,
         SettingValue::List(texts) if is_repeatable => texts.as_slice(),
         SettingValue::List(_) => return Err("found a list; one value is allowed".to_owned()),
         SettingValue::Map(tags) if setting.key == TAGS => {
-            let tag = |(key, value): (&String, &serde_json::Value)| NodeTag {
-                key: key.clone(),
-                value: value.clone(),
-            };
-            return Ok(NodeSettings {
-                tags: tags.iter().map(tag).collect(),
-                ..NodeSettings::default()
-            });
+            let tag = |(key, value): (&String, &serde_json::Value)| NodeTag { key: key.clone(), value: value.clone() };
+            return Ok(NodeSettings { tags: tags.iter().map(tag).collect(), ..NodeSettings::default() });
         }
         SettingValue::Map(limits) if setting.key == LIMITS => {
             let plain = |value: &serde_json::Value| match value {
@@ -155,9 +121,7 @@ fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings,
                 other => other.to_string(),
             };
             let limits = limits.iter();
-            named = limits
-                .map(|(name, value)| format!("{name}={}", plain(value)))
-                .collect::<Vec<_>>();
+            named = limits.map(|(name, value)| format!("{name}={}", plain(value))).collect::<Vec<_>>();
             named.as_slice()
         }
         SettingValue::Map(_) => return Err("found a mapping; one value is allowed".to_owned()),
@@ -172,9 +136,7 @@ fn value(flags: &Command, flag: &Arg, setting: &Setting) -> Result<NodeSettings,
         .map_err(|error| {
             // Only our own parsers give a usable reason; other errors are about flags, which the user did not type.
             let reason = std::error::Error::source(&error).map(ToString::to_string);
-            reason.unwrap_or_else(|| {
-                "found an empty text; leave the key out, or give it a value".to_owned()
-            })
+            reason.unwrap_or_else(|| "found an empty text; leave the key out, or give it a value".to_owned())
         })
 }
 
@@ -189,12 +151,7 @@ mod tests {
     fn fault(text: &str) -> (u32, u32, String, String) {
         let mut faults = parse(text).expect_err(text);
         assert_eq!(faults.len(), 1, "{faults:?}");
-        let Fault {
-            line,
-            column,
-            path,
-            message,
-        } = faults.remove(0);
+        let Fault { line, column, path, message } = faults.remove(0);
         (line, column, path, message)
     }
 
@@ -242,10 +199,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
         assert_eq!(settings.name.as_deref(), Some("12"));
         assert_eq!(settings.access_log, Some(false));
         assert_eq!(settings.zone, None);
-        assert_eq!(
-            parse("trusted_clients: []").unwrap().trusted_clients,
-            Some(Vec::new())
-        );
+        assert_eq!(parse("trusted_clients: []").unwrap().trusted_clients, Some(Vec::new()));
     }
 
     #[test]
@@ -259,53 +213,19 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
     #[test]
     fn errors_give_the_line_column_and_key() {
         for (text, position, key, message) in [
-            (
-                "name: one\nroutr_port: 80\n",
-                (2, 1),
-                "routr_port",
-                "did you mean `router_port`?",
-            ),
-            (
-                "name: one\nrouter_port: eighty\n",
-                (2, 14),
-                "router_port",
-                "`eighty` is not a port",
-            ),
+            ("name: one\nroutr_port: 80\n", (2, 1), "routr_port", "did you mean `router_port`?"),
+            ("name: one\nrouter_port: eighty\n", (2, 14), "router_port", "`eighty` is not a port"),
             ("roles: [hart]\n", (1, 8), "roles", "`hart` is not a role"),
             ("roles: {a: b}\n", (1, 8), "roles", "found a mapping"),
-            (
-                "name: [a, b]\n",
-                (1, 7),
-                "name",
-                "found a list; one value is allowed",
-            ),
-            (
-                "data_dir: \"\"\n",
-                (1, 11),
-                "data_dir",
-                "found an empty text",
-            ),
-            (
-                "instance_address: here\n",
-                (1, 19),
-                "instance_address",
-                "`here` is not an IP address",
-            ),
+            ("name: [a, b]\n", (1, 7), "name", "found a list; one value is allowed"),
+            ("data_dir: \"\"\n", (1, 11), "data_dir", "found an empty text"),
+            ("instance_address: here\n", (1, 19), "instance_address", "`here` is not an IP address"),
             ("zone: a\nzone: b\n", (2, 1), "zone", "appears twice"),
-            (
-                "name:one\n",
-                (1, 1),
-                "",
-                "a space is missing after the colon; write `name: one`",
-            ),
+            ("name:one\n", (1, 1), "", "a space is missing after the colon; write `name: one`"),
             ("zone: a\nname one\n", (2, 1), "", "this line has no colon"),
         ] {
             let (line, column, path, actual) = fault(text);
-            assert_eq!(
-                ((line, column), path.as_str()),
-                (position, key),
-                "{text}: {actual}"
-            );
+            assert_eq!(((line, column), path.as_str()), (position, key), "{text}: {actual}");
             assert!(actual.contains(message), "{text}: {actual}");
         }
     }
@@ -332,11 +252,7 @@ host_directories: [/srv/uploads, \"/srv/fonts:ro\"]
 
         fs::write(&path, b"zone: a\nname: Gr\xf6\xdfe\n").unwrap();
         let error = read(&path).unwrap_err();
-        assert!(
-            error.rendered.contains("paasmaker.yml:2:9: this line"),
-            "{}",
-            error.rendered
-        );
+        assert!(error.rendered.contains("paasmaker.yml:2:9: this line"), "{}", error.rendered);
         let not_found = read(Path::new("/nowhere/paasmaker.yml")).unwrap_err();
         assert!(not_found.action.contains("/nowhere/paasmaker.yml"));
     }

@@ -19,8 +19,7 @@ pub(crate) fn explain(Error { action, reason }: Error) -> CommandError {
     match &reason {
         Reason::System(error) => return CommandError::file(action, error),
         Reason::Listen(error) => {
-            return CommandError::file(action, error)
-                .next("choose an address of this machine with --listen IP:PORT");
+            return CommandError::file(action, error).next("choose an address of this machine with --listen IP:PORT");
         }
         Reason::Damaged(error) => return CommandError::damaged(action, error),
         Reason::Api { url, source } => return CommandError::api(action, url, source),
@@ -42,14 +41,12 @@ pub(crate) fn explain(Error { action, reason }: Error) -> CommandError {
 
 fn code_of(reason: &Reason) -> &'static str {
     match reason {
-        Reason::DirectoryInUse { .. }
-        | Reason::DirectoryOfDev
-        | Reason::DirectoryOfNode
-        | Reason::PortInUse { .. } => code::IN_USE,
-        Reason::Setting { .. }
-        | Reason::NoNetwork
-        | Reason::Lookup(_)
-        | Reason::RoleNotGranted { .. } => code::CONFIGURATION_INVALID,
+        Reason::DirectoryInUse { .. } | Reason::DirectoryOfDev | Reason::DirectoryOfNode | Reason::PortInUse { .. } => {
+            code::IN_USE
+        }
+        Reason::Setting { .. } | Reason::NoNetwork | Reason::Lookup(_) | Reason::RoleNotGranted { .. } => {
+            code::CONFIGURATION_INVALID
+        }
         Reason::System(_)
         | Reason::Listen(_)
         | Reason::Damaged(_)
@@ -74,15 +71,11 @@ fn code_of(reason: &Reason) -> &'static str {
 /// The next step, with the relevant flags.
 fn next(reason: &Reason) -> Option<String> {
     let next = match reason {
-        Reason::ForeignDirectory => {
-            "choose a directory that is empty or does not exist with --data-dir"
-        }
+        Reason::ForeignDirectory => "choose a directory that is empty or does not exist with --data-dir",
         Reason::DirectoryInUse { .. } => "stop that process, or choose another --data-dir",
         Reason::DirectoryOfDev => "choose another directory with --data-dir",
         Reason::DirectoryOfNode => "start that node with `pm agent`, or choose another --data-dir",
-        Reason::OtherNode { .. } => {
-            "restore the data directory, or start again with another --data-dir"
-        }
+        Reason::OtherNode { .. } => "restore the data directory, or start again with another --data-dir",
         Reason::PortInUse { port, settings } => {
             let flag = |setting: &&str| format!("--{}", setting.replace('_', "-"));
             let flags: Vec<String> = settings.iter().map(flag).collect();
@@ -92,27 +85,19 @@ fn next(reason: &Reason) -> Option<String> {
             ));
         }
         Reason::NoNetwork => "give the address where others reach this node: --advertise HOST:PORT",
-        Reason::Lookup(_) => {
-            "make this machine able to resolve the name, or give an address with --instance-address"
-        }
+        Reason::Lookup(_) => "make this machine able to resolve the name, or give an address with --instance-address",
         Reason::NotJoined { .. } => {
             "run `pm cluster init` on the first machine, and `pm agent --join TOKEN` on every other one, with a token from `pm cluster token`"
         }
-        Reason::Token(_) => {
-            "create a new one with `pm cluster token`, on a machine where you are logged in"
-        }
+        Reason::Token(_) => "create a new one with `pm cluster token`, on a machine where you are logged in",
         Reason::DamagedIdentity(_) => {
             "restore the directory from a backup, or remove the node from the cluster and join again with another --data-dir"
         }
         Reason::RoleNotGranted { .. } => {
             "leave out the role; or remove the node, and join again with another --data-dir and a token that grants the role"
         }
-        Reason::NoAuthorityKey => {
-            "copy ca.key from another pacemaker, and make it readable only by the agent's user"
-        }
-        Reason::NoPacemakers { .. } => {
-            "write their URLs to it as a JSON list: [\"https://10.0.0.1:4250\"]"
-        }
+        Reason::NoAuthorityKey => "copy ca.key from another pacemaker, and make it readable only by the agent's user",
+        Reason::NoPacemakers { .. } => "write their URLs to it as a JSON list: [\"https://10.0.0.1:4250\"]",
         Reason::Role(_) => "start the agent again; applications keep running in the meantime",
         _ => return None,
     };
@@ -133,12 +118,9 @@ fn join_error(action: String, endpoints: &str, error: &JoinError) -> CommandErro
             format!("could not reach a pacemaker at {endpoints}: {}", cause_of(error)),
         )
         .next("check that a pacemaker is running there and that this machine can reach it"),
-        JoinError::Refused(error) => CommandError::api(action, endpoints, error).next(
-            "create a new token with `pm cluster token --roles ROLES`, on a machine where you are logged in",
-        ),
-        JoinError::Key(error) | JoinError::Identity(error) => {
-            CommandError::failed(action, host::error_chain(error))
-        }
+        JoinError::Refused(error) => CommandError::api(action, endpoints, error)
+            .next("create a new token with `pm cluster token --roles ROLES`, on a machine where you are logged in"),
+        JoinError::Key(error) | JoinError::Identity(error) => CommandError::failed(action, host::error_chain(error)),
     }
 }
 
@@ -148,17 +130,11 @@ mod tests {
 
     #[test]
     fn busy_port_error_suggests_the_flags_that_change_the_port() {
-        for (settings, flags) in [
-            (&["advertise", "listen"][..], "--advertise or --listen"),
-            (&["router_port"], "--router-port"),
-        ] {
-            let refused = explain(Error {
-                action: "listen".to_owned(),
-                reason: Reason::PortInUse {
-                    port: 4253,
-                    settings,
-                },
-            });
+        for (settings, flags) in
+            [(&["advertise", "listen"][..], "--advertise or --listen"), (&["router_port"], "--router-port")]
+        {
+            let refused =
+                explain(Error { action: "listen".to_owned(), reason: Reason::PortInUse { port: 4253, settings } });
 
             assert_eq!(refused.code, code::IN_USE);
             assert_eq!(refused.reason, "port 4253 is in use by another process");
@@ -168,10 +144,8 @@ mod tests {
 
     #[test]
     fn os_error_is_shown_without_its_number() {
-        let refused = explain(Error {
-            action: "write a file".to_owned(),
-            reason: std::io::Error::from_raw_os_error(28).into(),
-        });
+        let refused =
+            explain(Error { action: "write a file".to_owned(), reason: std::io::Error::from_raw_os_error(28).into() });
 
         assert_eq!(refused.code, code::FILE);
         assert_eq!(refused.reason, "No space left on device");

@@ -17,8 +17,5 @@ fn main() -> std::process::ExitCode {
 
 #[cfg(not(target_os = "linux"))]
 fn main() -> std::process::ExitCode {
-    client::main(client::program::Program {
-        manual: embedded_manual::MANUAL,
-        server: None,
-    })
+    client::main(client::program::Program { manual: embedded_manual::MANUAL, server: None })
 }

@@ -45,10 +45,7 @@ pub(crate) fn main() -> ExitCode {
 }
 
 fn program() -> Program {
-    Program {
-        manual: MANUAL,
-        server: Some(&PARTS),
-    }
+    Program { manual: MANUAL, server: Some(&PARTS) }
 }
 
 fn add_arguments(verb: ServerVerb, command: Command) -> Command {
@@ -82,6 +79,5 @@ fn run(verb: ServerVerb, matches: &ArgMatches, global: &GlobalArguments) -> Comm
 
 /// The arguments of a verb, which the client has already checked against their definition.
 fn read<T: FromArgMatches>(matches: &ArgMatches) -> CommandResult<T> {
-    T::from_arg_matches(matches)
-        .map_err(|error| CommandError::usage("understand the command", error.to_string()))
+    T::from_arg_matches(matches).map_err(|error| CommandError::usage("understand the command", error.to_string()))
 }

@@ -16,28 +16,13 @@ fn main() {
 
 /// The time and ID of the current commit; none outside a repository.
 fn commit() -> Option<String> {
-    let history = git(&[
-        "rev-parse",
-        "--path-format=absolute",
-        "--git-path",
-        "logs/HEAD",
-    ])?;
+    let history = git(&["rev-parse", "--path-format=absolute", "--git-path", "logs/HEAD"])?;
     println!("cargo::rerun-if-changed={history}");
-    git(&[
-        "log",
-        "-1",
-        "--abbrev=8",
-        "--date=format-local:%Y%m%d.%H%M",
-        "--format=%cd.%h",
-    ])
+    git(&["log", "-1", "--abbrev=8", "--date=format-local:%Y%m%d.%H%M", "--format=%cd.%h"])
 }
 
 fn git(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("git")
-        .args(arguments)
-        .env("TZ", "UTC")
-        .output()
-        .ok()?;
+    let output = Command::new("git").args(arguments).env("TZ", "UTC").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
     output.status.success().then(|| text.trim().to_owned())
 }

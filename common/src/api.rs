@@ -60,26 +60,24 @@ pub mod why;
 pub mod workspaces;
 
 pub use self::applications::{
-    ApplicationFilter, ApplicationView, CopyRequest, DeployRequest, InstanceTypeView, InstanceView,
-    JobStarted, ScaleRequest, VersionAction, VersionState, VersionView,
+    ApplicationFilter, ApplicationView, CopyRequest, DeployRequest, InstanceTypeView, InstanceView, JobStarted,
+    ScaleRequest, VersionAction, VersionState, VersionView,
 };
 pub use self::clocks::{CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, ClockAnswer, ClockRequest};
 pub use self::cluster::{
-    ClusterStatus, ClusterView, CreateJoinToken, JOIN_TOKEN_TTL_MAX, JoinTokenCreated, MemberPart,
-    MemberView,
+    ClusterStatus, ClusterView, CreateJoinToken, JOIN_TOKEN_TTL_MAX, JoinTokenCreated, MemberPart, MemberView,
 };
 pub use self::crons::{
     CRON_FAILURES_SHOWN, CronRequest, CronRunState, CronRunView, CronTrigger, CronView, FailingCron,
 };
 pub use self::endpoint::{
-    Access, AnyJson, Content, Endpoint, Form, Json, Method, Names, NoQuery, Octets, Reply,
-    ResponseBody, Text, Watch, WatchQuery,
+    Access, AnyJson, Content, Endpoint, Form, Json, Method, Names, NoQuery, Octets, Reply, ResponseBody, Text, Watch,
+    WatchQuery,
 };
 pub use self::instances::InstanceLogQuery;
 pub use self::jobs::{AppendQuery, JobFilter, JobLogQuery, JobView};
 pub use self::nodes::{
-    CertificateAnswer, CertificateRequest, JoinAnswer, JoinRequest, NodeEntry, NodeRegistered,
-    NodeView,
+    CertificateAnswer, CertificateRequest, JoinAnswer, JoinRequest, NodeEntry, NodeRegistered, NodeView,
 };
 pub use self::packages::UPLOAD_LENGTH;
 pub use self::problem::{PROBLEM_CONTENT_TYPE, Problem, ProblemCode};

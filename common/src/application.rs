@@ -103,9 +103,7 @@ pub fn is_debian_package(name: &str) -> bool {
     (2..=128).contains(&name.len())
         && !name.starts_with(['-', '+', '.'])
         && !name.ends_with('-')
-        && name
-            .chars()
-            .all(|one| matches!(one, 'a'..='z' | '0'..='9' | '-' | '+' | '.'))
+        && name.chars().all(|one| matches!(one, 'a'..='z' | '0'..='9' | '-' | '+' | '.'))
 }
 
 /// Commands that run once for each release, in the application's package.
@@ -133,9 +131,7 @@ pub struct ShellScript {
 impl ShellScript {
     /// A script of one command.
     pub fn single(command: impl Into<String>) -> Self {
-        Self {
-            commands: vec![command.into()],
-        }
+        Self { commands: vec![command.into()] }
     }
 }
 
@@ -339,10 +335,7 @@ pub struct StopSpec {
 
 impl Default for StopSpec {
     fn default() -> Self {
-        Self {
-            signal: StopSignal::Term,
-            grace: Span::seconds(30),
-        }
+        Self { signal: StopSignal::Term, grace: Span::seconds(30) }
     }
 }
 
@@ -393,10 +386,7 @@ pub struct LogRetention {
 impl Default for LogRetention {
     /// Two weeks, so that any day of last week can be found, and room for two lines per second over that time.
     fn default() -> Self {
-        Self {
-            bytes: 256 << 20,
-            age: Span::seconds(14 * 24 * 60 * 60),
-        }
+        Self { bytes: 256 << 20, age: Span::seconds(14 * 24 * 60 * 60) }
     }
 }
 

@@ -8,12 +8,10 @@ use serde_json::Value;
 
 use crate::application::image::ImageSpec;
 use crate::application::keep::{AssignedKeep, KeptPath, UnkeptFiles};
-use crate::application::{
-    HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec,
-};
+use crate::application::{HealthSpec, Limits, LogRetention, RuntimeSpec, ServiceSpec, ShellScript, StopSpec};
 use crate::id::{
-    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, LogDrainId,
-    NodeId, ServiceName, VersionId, VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, LogDrainId, NodeId, ServiceName,
+    VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, InstanceGoal, InstanceState};
 use crate::isolation::Boundary;
@@ -98,8 +96,7 @@ pub fn directory_name(service: &ServiceName, deletions: u32) -> String {
 
 /// The service that a directory with this name belongs to.
 pub fn service_of_directory(name: &str) -> &str {
-    name.split_once(DELETIONS)
-        .map_or(name, |(service, _)| service)
+    name.split_once(DELETIONS).map_or(name, |(service, _)| service)
 }
 
 /// An instance that a node should have.
@@ -385,11 +382,7 @@ pub struct HeartReport {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub log_drains: BTreeMap<LogDrainId, LogDrainStatus>,
     /// The heart's protocol version.
-    #[serde(
-        rename = "release",
-        default,
-        skip_serializing_if = "ProtocolVersion::is_first"
-    )]
+    #[serde(rename = "release", default, skip_serializing_if = "ProtocolVersion::is_first")]
     pub protocol: ProtocolVersion,
 }
 
@@ -600,11 +593,7 @@ pub struct RouterReport {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tcp_ports: Vec<u16>,
     /// The router's protocol version.
-    #[serde(
-        rename = "release",
-        default,
-        skip_serializing_if = "ProtocolVersion::is_first"
-    )]
+    #[serde(rename = "release", default, skip_serializing_if = "ProtocolVersion::is_first")]
     pub protocol: ProtocolVersion,
     /// The instances whose requests have recently failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -25,13 +25,9 @@ impl VersionSpec {
             return false;
         };
         let commands = prepare.scripts.iter().flat_map(|script| &script.commands);
-        let mut names = commands
-            .flat_map(|command| command.split('$').skip(1))
-            .filter_map(|rest| {
-                rest.trim_start_matches('{')
-                    .split(|one: char| !one.is_ascii_alphanumeric() && one != '_')
-                    .next()
-            });
+        let mut names = commands.flat_map(|command| command.split('$').skip(1)).filter_map(|rest| {
+            rest.trim_start_matches('{').split(|one: char| !one.is_ascii_alphanumeric() && one != '_').next()
+        });
         let only_serves_files = self.instance_types.iter().all(|one| {
             matches!(one.runtime.program, Program::Static { .. })
                 && one.runtime.plugin.as_str() == crate::manifest::runtime::STATIC

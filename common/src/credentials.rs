@@ -15,9 +15,7 @@ use crate::application::ServiceSpec;
 use crate::assignment::ServiceCredentials;
 use crate::manifest::service::{self, KINDS};
 
-pub use self::templates::{
-    add_own_templates, fill_templates, hides_services, mark_templates, take_templates,
-};
+pub use self::templates::{add_own_templates, fill_templates, hides_services, mark_templates, take_templates};
 
 /// The key that marks the placeholder of a secret in the cluster's state.
 pub const SEALED: &str = "sealed";
@@ -47,13 +45,9 @@ const PLATFORM_VARIABLES: [(&str, &str); 16] = [
 ];
 
 /// The names and descriptions of the platform's variables, except those that `others` override for all types.
-pub fn platform_variables(
-    others: &[SettingView],
-) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub fn platform_variables(others: &[SettingView]) -> impl Iterator<Item = (&'static str, &'static str)> {
     PLATFORM_VARIABLES.into_iter().filter(move |(name, _)| {
-        !others
-            .iter()
-            .any(|other| other.instance_type.is_none() && other.name.as_str() == *name)
+        !others.iter().any(|other| other.instance_type.is_none() && other.name.as_str() == *name)
     })
 }
 
@@ -62,14 +56,8 @@ pub fn platform_variables(
 ///
 /// The first service of each protocol provides the variables that programs expect, unless the manifest sets one of
 /// them: half a set of credentials would be useless.
-pub fn add_variables(
-    env: &mut BTreeMap<String, String>,
-    services: &[ServiceSpec],
-    credentials: &ServiceCredentials,
-) {
-    let marked = |service: &ServiceSpec, template: &str| {
-        format!("{MARKER}{}{MARKER}{template}", service.name)
-    };
+pub fn add_variables(env: &mut BTreeMap<String, String>, services: &[ServiceSpec], credentials: &ServiceCredentials) {
+    let marked = |service: &ServiceSpec, template: &str| format!("{MARKER}{}{MARKER}{template}", service.name);
     for service in services {
         let text = |key: &str| {
             let credentials = credentials.get(service.name.as_str())?;
@@ -79,10 +67,7 @@ pub fn add_variables(
         let kind = KINDS.iter().find(|kind| Some(kind.protocol) == protocol);
         let defaults = kind.iter().flat_map(|kind| kind.variables);
         let defaults: Vec<_> = defaults.filter(|(_, key)| text(key).is_some()).collect();
-        if defaults
-            .iter()
-            .all(|(variable, _)| !env.contains_key(*variable))
-        {
+        if defaults.iter().all(|(variable, _)| !env.contains_key(*variable)) {
             let defaults = defaults.iter();
             env.extend(defaults.map(|(variable, key)| {
                 let template = format!("{{{key}}}");
@@ -107,9 +92,7 @@ pub fn fill(value: &str, credentials: &ServiceCredentials) -> Option<String> {
     let known = credentials.and_then(|known| known.reveal().as_object());
     let mut filled = template.to_owned();
     for (name, value) in known.into_iter().flatten() {
-        let text = value
-            .as_str()
-            .map_or_else(|| value.to_string(), ToOwned::to_owned);
+        let text = value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
         filled = filled.replace(&format!("{{{name}}}"), &text);
     }
     Some(filled)
@@ -137,22 +120,12 @@ pub fn forward(credentials: &mut Map<String, Value>) {
 
 /// The host and the port of a service, as in a URL.
 pub fn address(credentials: &Map<String, Value>) -> Option<String> {
-    let (host, port) = (
-        credentials.get("hostname")?.as_str()?,
-        credentials.get("port")?.as_u64()?,
-    );
-    Some(if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    })
+    let (host, port) = (credentials.get("hostname")?.as_str()?, credentials.get("port")?.as_u64()?);
+    Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
 /// Replaces values in credentials. `change` gets the name of a value and returns its replacement, if any.
-pub fn replace(
-    credentials: &mut Map<String, Value>,
-    change: impl Fn(&str, &Value) -> Option<Value>,
-) {
+pub fn replace(credentials: &mut Map<String, Value>, change: impl Fn(&str, &Value) -> Option<Value>) {
     for (name, value) in credentials.iter_mut() {
         if let Some(other) = change(name, value) {
             *value = other;
@@ -174,9 +147,7 @@ mod tests {
             name: ServiceName::parse(name).unwrap(),
             plugin: PluginName::parse("shared").unwrap(),
             parameters: Hidden::default(),
-            env: env
-                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-                .collect(),
+            env: env.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
             extensions: Vec::new(),
             standby: false,
             version: None,
@@ -185,28 +156,19 @@ mod tests {
 
     #[test]
     fn databases_are_found_by_the_variables_that_programs_expect() {
-        let credentials = |url: &str| {
-            Hidden::new(json!({ "protocol": "pgsql", "url": url, "port": 5432, "hostname": "db" }))
-        };
+        let credentials =
+            |url: &str| Hidden::new(json!({ "protocol": "pgsql", "url": url, "port": 5432, "hostname": "db" }));
         let known = ServiceCredentials::from([
             ("one".to_owned(), credentials("postgres://one")),
             ("two".to_owned(), credentials("postgres://two")),
         ]);
-        let services = [
-            service("one", &[]),
-            service("two", &[("REPORTS", "{hostname}:{port}/{unknown}")]),
-        ];
+        let services = [service("one", &[]), service("two", &[("REPORTS", "{hostname}:{port}/{unknown}")])];
         let mut env = BTreeMap::from([("REPORTS".to_owned(), "old".to_owned())]);
 
         add_variables(&mut env, &services, &known);
-        let filled = env
-            .iter()
-            .map(|(name, value)| (name.as_str(), fill(value, &known).unwrap()));
+        let filled = env.iter().map(|(name, value)| (name.as_str(), fill(value, &known).unwrap()));
 
-        let expected = [
-            ("DATABASE_URL", "postgres://one".to_owned()),
-            ("REPORTS", "db:5432/{unknown}".to_owned()),
-        ];
+        let expected = [("DATABASE_URL", "postgres://one".to_owned()), ("REPORTS", "db:5432/{unknown}".to_owned())];
         assert_eq!(filled.collect::<Vec<_>>(), expected);
         let mut custom = BTreeMap::from([("DATABASE_URL".to_owned(), "mine".to_owned())]);
         add_variables(&mut custom, &services[..1], &known);

@@ -51,10 +51,7 @@ impl Schedule {
     /// Which field is wrong, and why.
     pub fn parse(text: &str) -> Result<Self, ScheduleError> {
         let pattern = expression::parse(text)?;
-        Ok(Self {
-            expression: text.trim().to_owned(),
-            pattern: Some(pattern),
-        })
+        Ok(Self { expression: text.trim().to_owned(), pattern: Some(pattern) })
     }
 
     /// False if another release accepted the expression, but this one cannot read it.
@@ -105,9 +102,6 @@ impl fmt::Debug for Schedule {
 impl From<String> for Schedule {
     fn from(expression: String) -> Self {
         let pattern = expression::parse(&expression).ok();
-        Self {
-            expression,
-            pattern,
-        }
+        Self { expression, pattern }
     }
 }

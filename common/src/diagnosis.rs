@@ -11,12 +11,8 @@ use crate::manifest::service::{self, MONGODB, MYSQL, POSTGRES, REDIS};
 use crate::pattern::{capture, pattern};
 
 /// The databases, each with the short name of its plugin and its usual port.
-const DATABASES: [(&str, &str, &str); 4] = [
-    (POSTGRES, "postgres", "5432"),
-    (MYSQL, "mysql", "3306"),
-    (MONGODB, "mongodb", "27017"),
-    (REDIS, "redis", "6379"),
-];
+const DATABASES: [(&str, &str, &str); 4] =
+    [(POSTGRES, "postgres", "5432"), (MYSQL, "mysql", "3306"), (MONGODB, "mongodb", "27017"), (REDIS, "redis", "6379")];
 
 /// Python modules whose packages have other names.
 const PACKAGES: [(&str, &str); 8] = [
@@ -65,16 +61,12 @@ pub fn fixed_port(output: &str) -> Option<u16> {
 
 /// True if a build could not get the image that its `Dockerfile` begins with.
 pub fn lacks_base_image(output: &str) -> bool {
-    output.contains("failed to resolve source metadata")
-        || output.contains("creating build container")
+    output.contains("failed to resolve source metadata") || output.contains("creating build container")
 }
 
 /// True for a page that a framework shows in debug mode.
 pub fn is_debug_page(page: &str) -> bool {
-    pattern!(
-        r"<code>DEBUG = True</code>|Werkzeug Debugger|/@vite/client|Rails\.root: |window\.ignite\("
-    )
-    .is_match(page)
+    pattern!(r"<code>DEBUG = True</code>|Werkzeug Debugger|/@vite/client|Rails\.root: |window\.ignite\(").is_match(page)
 }
 
 /// The message of our scripts that examine what a build has made.
@@ -91,11 +83,8 @@ pub fn variables_to_set(output: &str) -> Vec<String> {
 
 /// The database whose URL is among these variables.
 fn database_of(names: &[String]) -> Option<(&'static str, &'static str, &'static str)> {
-    let is_url_of =
-        |plugin| default_variables(plugin).any(|usual| names.iter().any(|name| name == usual));
-    DATABASES
-        .into_iter()
-        .find(|&(plugin, ..)| is_url_of(plugin))
+    let is_url_of = |plugin| default_variables(plugin).any(|usual| names.iter().any(|name| name == usual));
+    DATABASES.into_iter().find(|&(plugin, ..)| is_url_of(plugin))
 }
 
 fn unset_variables(output: &str) -> Vec<String> {
@@ -112,9 +101,7 @@ fn unset_variables(output: &str) -> Vec<String> {
             .replace("NAME", "[A-Z][A-Z0-9_]+")
             .as_str()
     );
-    let groups = messages
-        .captures_iter(output)
-        .filter_map(|all| all.iter().skip(1).flatten().next());
+    let groups = messages.captures_iter(output).filter_map(|all| all.iter().skip(1).flatten().next());
     let mut names: Vec<String> = groups.map(|name| name.as_str().to_owned()).collect();
     if let Some((_, errors)) = output.split_once(" for Settings\n") {
         let fields = pattern!(r"(?m)^(\w+)\n +[Ff]ield required").captures_iter(errors);
@@ -129,48 +116,39 @@ fn missing_variables(failed: &Failed<'_>) -> Option<String> {
     let names = unset_variables(failed.output);
     if let Some(database) = database_of(&names) {
         // Other databases have the same variable.
-        let doubt = if database.0 == POSTGRES {
-            "DATABASE_URL is not set. If it is for PostgreSQL, "
-        } else {
-            ""
-        };
+        let doubt = if database.0 == POSTGRES { "DATABASE_URL is not set. If it is for PostgreSQL, " } else { "" };
         return create(failed, &database).map(|advice| format!("{doubt}{advice}"));
     }
     let (application, names) = (failed.application, names.join(" "));
-    let option = if pattern!(r"^(SECRET_KEY|JWT_SECRET|SESSION_SECRET)$").is_match(&names) {
-        " --generate"
-    } else {
-        ""
-    };
-    (!names.is_empty()).then(|| {
-        format!("the application needs {names}: run `pm env set {application} {names}{option}`")
-    })
+    let option =
+        if pattern!(r"^(SECRET_KEY|JWT_SECRET|SESSION_SECRET)$").is_match(&names) { " --generate" } else { "" };
+    (!names.is_empty())
+        .then(|| format!("the application needs {names}: run `pm env set {application} {names}{option}`"))
 }
 
 /// The advice to create a database, unless the application has it.
 fn create(failed: &Failed<'_>, (plugin, short, _): &(&str, &str, &str)) -> Option<String> {
     let title = service::database(plugin)?.title;
     let application = failed.application;
-    (!failed.services.iter().any(|own| own == plugin))
-        .then(|| format!("the application needs a {title}: run `pm service create {application} {short} --plugin {short}`"))
+    (!failed.services.iter().any(|own| own == plugin)).then(|| {
+        format!("the application needs a {title}: run `pm service create {application} {short} --plugin {short}`")
+    })
 }
 
 fn database_on_localhost(failed: &Failed<'_>) -> Option<String> {
     let refused = pattern!(
         r#"(?:ECONNREFUSED|connecting to) (?:127\.0\.0\.1|::1|localhost):(\d+)|"(?:localhost|127\.0\.0\.1)"[^\n]*, port (\d+) failed|\.s\.PGSQL\.(5432)|localhost:(27017): "#
     );
-    let is_mysql = pattern!(r"Can't connect to (local (MySQL )?server|(MySQL )?server on '(localhost|127\.0\.0\.1)(:3306)?' \(\D*111)").is_match(failed.output);
+    let is_mysql = pattern!(
+        r"Can't connect to (local (MySQL )?server|(MySQL )?server on '(localhost|127\.0\.0\.1)(:3306)?' \(\D*111)"
+    )
+    .is_match(failed.output);
     let port = capture(refused, failed.output).or_else(|| is_mysql.then_some("3306"))?;
     // Developers who have two servers change the last digit.
     let is_near = |usual: &str| usual.len() == port.len() && usual.get(..3) == port.get(..3);
     let database = DATABASES.iter().find(|(.., usual)| is_near(usual))?;
-    let (title, variable) = (
-        service::database(database.0)?.title,
-        default_variables(database.0).next()?,
-    );
-    let advice = format!(
-        "let the application read the URL in {variable} instead of connecting to localhost"
-    );
+    let (title, variable) = (service::database(database.0)?.title, default_variables(database.0).next()?);
+    let advice = format!("let the application read the URL in {variable} instead of connecting to localhost");
     Some(match create(failed, database) {
         Some(create) => format!("{create}, and {advice}"),
         None => format!("its {title} is not on localhost:{port}: {advice}"),
@@ -192,60 +170,37 @@ fn missing_table(failed: &Failed<'_>) -> Option<String> {
 
 fn refused_host(failed: &Failed<'_>) -> Option<String> {
     let host = |pattern| capture(pattern, failed.output);
-    let (host, line) = if let Some(host) = host(pattern!(
-        r"Invalid HTTP_HOST header: (?:'|&#x27;|&#39;)([\w.-]+)"
-    )) {
-        (
-            host,
-            format!("`ALLOWED_HOSTS = [\"{host}\"]` in its settings"),
-        )
+    let (host, line) = if let Some(host) = host(pattern!(r"Invalid HTTP_HOST header: (?:'|&#x27;|&#39;)([\w.-]+)")) {
+        (host, format!("`ALLOWED_HOSTS = [\"{host}\"]` in its settings"))
     } else if let Some(host) = host(pattern!(r"Blocked hosts?: ([\w.-]+)")) {
-        (
-            host,
-            format!("`config.hosts << \"{host}\"` in config/environments/production.rb"),
-        )
+        (host, format!("`config.hosts << \"{host}\"` in config/environments/production.rb"))
     } else {
         let host = host(pattern!(r#"Blocked request\. This host \("([\w.-]+)"#))?;
         (host, "the command for production in a Procfile, as `web: COMMAND`, because this is Vite's server for development".to_owned())
     };
-    Some(format!(
-        "the application refuses the hostname {host}: write {line}"
-    ))
+    Some(format!("the application refuses the hostname {host}: write {line}"))
 }
 
 fn missing_package(failed: &Failed<'_>) -> Option<String> {
-    if let Some(module) = capture(
-        pattern!(r"ModuleNotFoundError: No module named '(\w+)'"),
-        failed.output,
-    ) {
+    if let Some(module) = capture(pattern!(r"ModuleNotFoundError: No module named '(\w+)'"), failed.output) {
         return Some(match module {
-            "cgi" | "distutils" | "imp" | "imghdr" => format!(
-                "this version of Python has no `{module}`: write 3.11 in the file .python-version"
-            ),
-            "pkg_resources" => {
-                "`pkg_resources` is not installed: add `setuptools<81` to the requirements"
-                    .to_owned()
+            "cgi" | "distutils" | "imp" | "imghdr" => {
+                format!("this version of Python has no `{module}`: write 3.11 in the file .python-version")
             }
+            "pkg_resources" => "`pkg_resources` is not installed: add `setuptools<81` to the requirements".to_owned(),
             _ if let Some((_, package)) = PACKAGES.iter().find(|(own, _)| *own == module) => {
                 format!("the module `{module}` is missing: add `{package}` to the requirements")
             }
-            _ => format!(
-                "the module `{module}` is missing: add its package to the requirements, or commit it"
-            ),
+            _ => format!("the module `{module}` is missing: add its package to the requirements, or commit it"),
         });
     }
-    let package = capture(
-        pattern!(r"Error[^\n]*: Cannot find (?:module|package) '((?:@[\w-]+/)?[a-z][\w-]*)'"),
-        failed.output,
-    )?;
-    Some(format!(
-        "the package `{package}` is not installed for production: run `npm install --save-prod {package}`"
-    ))
+    let package =
+        capture(pattern!(r"Error[^\n]*: Cannot find (?:module|package) '((?:@[\w-]+/)?[a-z][\w-]*)'"), failed.output)?;
+    Some(format!("the package `{package}` is not installed for production: run `npm install --save-prod {package}`"))
 }
 
 fn foreign_registry(failed: &Failed<'_>) -> Option<String> {
-    let unknown =
-        pattern!(r"request to https?://([\w.-]+)\S*\.tgz failed, reason: getaddrinfo ENOTFOUND");
+    let unknown = pattern!(r"request to https?://([\w.-]+)\S*\.tgz failed, reason: getaddrinfo ENOTFOUND");
     let host = capture(unknown, failed.output).filter(|host| !host.ends_with("npmjs.org"))?;
     Some(format!(
         "the lock file has packages from {host}, which the node cannot find: if that is a mirror, run `pm env set {} NPM_CONFIG_REPLACE_REGISTRY_HOST=always`",
@@ -255,16 +210,11 @@ fn foreign_registry(failed: &Failed<'_>) -> Option<String> {
 
 fn own_code(failed: &Failed<'_>) -> Option<String> {
     if failed.output.contains("SystemCheckError") {
-        return Some(
-            "Django refuses the project's own code: fix what `python manage.py check` reports"
-                .to_owned(),
-        );
+        return Some("Django refuses the project's own code: fix what `python manage.py check` reports".to_owned());
     }
     let places = pattern!(r"(?m)^(?:/app|\.)/(\S+?:\d+):\d+(?:: ERROR: |\nType error: )");
     let place = capture(places, failed.output).filter(|place| !place.contains("node_modules"))?;
-    Some(format!(
-        "the project's own code does not compile: fix {place}"
-    ))
+    Some(format!("the project's own code does not compile: fix {place}"))
 }
 
 fn missing_header(failed: &Failed<'_>) -> Option<String> {

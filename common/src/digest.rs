@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 /// 64 lower-case hexadecimal characters: the SHA-256 of a package's bytes.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[derive(Display, Into)]
 pub struct Digest(String);
@@ -59,15 +57,9 @@ impl TryFrom<String> for Digest {
     type Error = DigestError;
 
     fn try_from(text: String) -> Result<Self, DigestError> {
-        let is_digest = text.len() == 64
-            && text
-                .bytes()
-                .all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
-        if is_digest {
-            Ok(Self(text))
-        } else {
-            Err(DigestError)
-        }
+        let is_digest =
+            text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
+        if is_digest { Ok(Self(text)) } else { Err(DigestError) }
     }
 }
 
@@ -91,10 +83,7 @@ pub struct PackageReference {
 impl PackageReference {
     /// The package of an instance that needs no files. Nothing is stored or fetched for it.
     pub fn empty() -> Self {
-        Self {
-            digest: Digest::of(&[]),
-            size: 0,
-        }
+        Self { digest: Digest::of(&[]), size: 0 }
     }
 
     /// True for [`empty`](Self::empty).

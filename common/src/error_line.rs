@@ -4,30 +4,12 @@
 const LINE_MAX_CHARACTERS: usize = 300;
 
 /// Words that mark a line as an error, in lower case.
-const ERROR_WORDS: [&str; 9] = [
-    "error",
-    "fatal",
-    "panic",
-    "not found",
-    "no such",
-    "denied",
-    "refused",
-    "cannot",
-    "could not",
-];
+const ERROR_WORDS: [&str; 9] =
+    ["error", "fatal", "panic", "not found", "no such", "denied", "refused", "cannot", "could not"];
 
 /// The beginnings of lines that follow the error, and only repeat that there was one.
-const EPILOGUES: [&str; 9] = [
-    "at ",
-    "File \"",
-    "from ",
-    "make: ***",
-    "Node.js v",
-    "npm ERR!",
-    "npm error",
-    "gunicorn.errors.",
-    "paasmaker: ",
-];
+const EPILOGUES: [&str; 9] =
+    ["at ", "File \"", "from ", "make: ***", "Node.js v", "npm ERR!", "npm error", "gunicorn.errors.", "paasmaker: "];
 
 /// The first error of a compiler in an output, or else its last exception, or else its last line with a word such as
 /// "error".
@@ -64,8 +46,7 @@ fn compiler_error(line: &str) -> Option<&str> {
 fn is_exception(line: &str) -> bool {
     let first = line.split_whitespace().next().unwrap_or_default();
     let name = first.trim_end_matches(':');
-    line.contains(": ")
-        && (name.ends_with("Error") || name.ends_with("Exception") || name.contains(".exceptions."))
+    line.contains(": ") && (name.ends_with("Error") || name.ends_with("Exception") || name.contains(".exceptions."))
 }
 
 fn has_error_word(line: &str) -> bool {
@@ -112,15 +93,9 @@ mod tests {
                 "npm error ../a.c:2:10: fatal error: uv.h: No such file\nnpm error gyp ERR! not ok",
                 "../a.c:2:10: fatal error: uv.h: No such file",
             ),
-            (
-                "a.cc:7:1: error: no `Foo`\ngyp ERR! stack Error: `make` failed",
-                "a.cc:7:1: error: no `Foo`",
-            ),
+            ("a.cc:7:1: error: no `Foo`\ngyp ERR! stack Error: `make` failed", "a.cc:7:1: error: no `Foo`"),
             ("12:30:01: error: slow\nKeyError: 'A'", "KeyError: 'A'"),
-            (
-                "starting\nsh: 1: serve: not found\npaasmaker: could not go on",
-                "sh: 1: serve: not found",
-            ),
+            ("starting\nsh: 1: serve: not found\npaasmaker: could not go on", "sh: 1: serve: not found"),
         ] {
             assert_eq!(error_line(output).as_deref(), Some(expected));
         }

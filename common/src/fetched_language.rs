@@ -34,36 +34,16 @@ pub struct FetchableLanguage {
 
 /// The languages that builds can fetch.
 pub const LANGUAGES: [FetchableLanguage; 3] = [
-    FetchableLanguage {
-        plugin: NODE,
-        name: "node",
-        fetched_with: NODE,
-        oldest: &[10],
-    },
-    FetchableLanguage {
-        plugin: PYTHON,
-        name: "python",
-        fetched_with: PYTHON,
-        oldest: &[3, 8],
-    },
-    FetchableLanguage {
-        plugin: GO,
-        name: "go",
-        fetched_with: PYTHON,
-        oldest: &[1, 21],
-    },
+    FetchableLanguage { plugin: NODE, name: "node", fetched_with: NODE, oldest: &[10] },
+    FetchableLanguage { plugin: PYTHON, name: "python", fetched_with: PYTHON, oldest: &[3, 8] },
+    FetchableLanguage { plugin: GO, name: "go", fetched_with: PYTHON, oldest: &[1, 21] },
 ];
 
 impl FetchableLanguage {
     /// The language of a runtime, if this version may exist. Only numbers pass, so it is safe in a command.
     pub fn find(plugin: &str, version: &str) -> Option<&'static Self> {
-        let numbers: Vec<u32> = version
-            .split('.')
-            .map(|part| part.parse().ok())
-            .collect::<Option<_>>()?;
-        let language = LANGUAGES
-            .iter()
-            .find(|language| language.plugin == plugin)?;
+        let numbers: Vec<u32> = version.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        let language = LANGUAGES.iter().find(|language| language.plugin == plugin)?;
         (numbers.as_slice() >= language.oldest).then_some(language)
     }
 }
@@ -72,30 +52,19 @@ impl VersionSpec {
     /// The languages that its build fetches.
     pub fn fetched_languages(&self) -> impl Iterator<Item = &'static FetchableLanguage> {
         LANGUAGES.iter().filter(|language| {
-            self.runtimes().any(|runtime| {
-                runtime.plugin.as_str() == language.plugin && runtime.version == FETCHED
-            })
+            self.runtimes().any(|runtime| runtime.plugin.as_str() == language.plugin && runtime.version == FETCHED)
         })
     }
 
     /// Makes the build fetch a version of a language. A package has room for one version of each.
     pub fn fetch(&mut self, language: &FetchableLanguage, version: &str) {
-        if self
-            .fetched_languages()
-            .any(|other| other.name == language.name)
-        {
+        if self.fetched_languages().any(|other| other.name == language.name) {
             return;
         }
-        let is_match = |runtime: &&mut RuntimeSpec| {
-            runtime.plugin.as_str() == language.plugin && runtime.version == version
-        };
+        let is_match =
+            |runtime: &&mut RuntimeSpec| runtime.plugin.as_str() == language.plugin && runtime.version == version;
         let mut is_needed_later = false;
-        for runtime in self
-            .instance_types
-            .iter_mut()
-            .map(|one| &mut one.runtime)
-            .filter(is_match)
-        {
+        for runtime in self.instance_types.iter_mut().map(|one| &mut one.runtime).filter(is_match) {
             FETCHED.clone_into(&mut runtime.version);
             // Compiled programs run without the 250 MB of Go.
             is_needed_later |= language.plugin != GO
@@ -106,15 +75,10 @@ impl VersionSpec {
             FETCHED.clone_into(&mut runtime.version);
         }
         let name = language.name;
-        prepare.scripts.insert(
-            0,
-            ShellScript::single(format!("{FETCH_COMMAND}{name} {version}")),
-        );
+        prepare.scripts.insert(0, ShellScript::single(format!("{FETCH_COMMAND}{name} {version}")));
         // Virtual environments link to their Python, whichever runtime starts them.
         if !is_needed_later && language.plugin != PYTHON {
-            prepare
-                .scripts
-                .push(ShellScript::single(format!("rm -rf {DIRECTORY}/{name}")));
+            prepare.scripts.push(ShellScript::single(format!("rm -rf {DIRECTORY}/{name}")));
         }
     }
 }

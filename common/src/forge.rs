@@ -133,10 +133,7 @@ impl Forge {
             name if name.starts_with("pull_request") => pull_request(payload),
             _ => None,
         };
-        Some(Delivery {
-            repository: repository.to_owned(),
-            event: event.unwrap_or(Event::Other),
-        })
+        Some(Delivery { repository: repository.to_owned(), event: event.unwrap_or(Event::Other) })
     }
 
     fn push(self, payload: &Value) -> Option<Event> {
@@ -147,20 +144,13 @@ impl Forge {
             Self::GitLab => text("/project/default_branch"),
             Self::GitHub | Self::Gitea => text("/repository/default_branch"),
         };
-        (!is_deleted).then(|| Event::Push {
-            branch: branch.to_owned(),
-            is_default: default == Some(branch),
-        })
+        (!is_deleted).then(|| Event::Push { branch: branch.to_owned(), is_default: default == Some(branch) })
     }
 
     /// The request that reports a commit's status to the forge; none for a repository URL without `https`.
     pub fn status(self, repository: &str, status: &Status<'_>) -> Option<StatusRequest> {
         let commit = status.commit;
-        let description: String = status
-            .description
-            .chars()
-            .take(DESCRIPTION_MAX_CHARACTERS)
-            .collect();
+        let description: String = status.description.chars().take(DESCRIPTION_MAX_CHARACTERS).collect();
         let name = format!("{STATUS_NAME}: {}", status.context);
         let url = format!("{}/statuses/{commit}", self.api_of(repository)?);
         let names = match self {
@@ -174,18 +164,10 @@ impl Forge {
             Progress::Failed => failed,
         };
         let target = status.url.map(|url| ("target_url", url));
-        let texts = [
-            ("state", state),
-            ("description", &description),
-            ("context", &name),
-        ];
+        let texts = [("state", state), ("description", &description), ("context", &name)];
         let texts = texts.into_iter().chain(target);
         let body = texts.map(|(name, text)| (name.to_owned(), Value::from(text)));
-        Some(StatusRequest {
-            url,
-            authorization: self.authorization(),
-            body: Value::Object(body.collect()),
-        })
+        Some(StatusRequest { url, authorization: self.authorization(), body: Value::Object(body.collect()) })
     }
 }
 
@@ -245,9 +227,8 @@ pub fn is_at(repository: &str, address: &str) -> bool {
     let end = start.and_then(|start| path.split_at_checked(start));
     // Some forges are served below a path.
     !name.is_empty()
-        && end.is_some_and(|(before, end)| {
-            (before.is_empty() || before.ends_with('/')) && end.eq_ignore_ascii_case(name)
-        })
+        && end
+            .is_some_and(|(before, end)| (before.is_empty() || before.ends_with('/')) && end.eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]

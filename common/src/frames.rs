@@ -65,14 +65,10 @@ impl Frames {
     /// # Errors
     /// If the data does not consist of frames.
     pub fn next_frame(&mut self) -> Result<Option<(FrameKind, Vec<u8>)>, InvalidFrame> {
-        let Some((&[number, a, b, c, d], rest)) = self.buffer.split_first_chunk::<HEADER_BYTES>()
-        else {
+        let Some((&[number, a, b, c, d], rest)) = self.buffer.split_first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
         };
-        let kind = KINDS
-            .get(usize::from(number))
-            .copied()
-            .ok_or(InvalidFrame)?;
+        let kind = KINDS.get(usize::from(number)).copied().ok_or(InvalidFrame)?;
         let length = usize::try_from(u32::from_be_bytes([a, b, c, d])).map_err(|_| InvalidFrame)?;
         if length > CONTENT_MAX_BYTES {
             return Err(InvalidFrame);
@@ -102,9 +98,7 @@ mod tests {
             (FrameKind::InputEnd, Vec::new()),
             (FrameKind::Output, vec![0; 1_000]),
         ];
-        let stream = sent
-            .iter()
-            .flat_map(|(kind, content)| frame(*kind, content));
+        let stream = sent.iter().flat_map(|(kind, content)| frame(*kind, content));
         let mut frames = Frames::default();
         let mut found = Vec::new();
         for byte in stream {

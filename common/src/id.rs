@@ -290,10 +290,7 @@ mod tests {
         assert_eq!("12".parse(), Ok(JobId(12)));
         for bad in ["", "x", "-1", "1.5", "18446744073709551616"] {
             let error = bad.parse::<JobId>().unwrap_err();
-            assert_eq!(
-                error.to_string(),
-                format!("`{bad}` is not a number such as 3")
-            );
+            assert_eq!(error.to_string(), format!("`{bad}` is not a number such as 3"));
         }
     }
 
@@ -308,21 +305,11 @@ mod tests {
     #[test]
     fn names_are_validated() {
         assert!(ApplicationName::parse("foo.Example-1").is_ok());
-        for bad in [
-            "", "a_b", "-a", "a-", "a..b", ".a", "a/b", "../x", "a b", "é", "$(id)",
-        ] {
+        for bad in ["", "a_b", "-a", "a-", "a..b", ".a", "a/b", "../x", "a b", "é", "$(id)"] {
             assert!(ApplicationName::parse(bad).is_err(), "{bad}");
         }
         assert!(HostPattern::parse("*.example.com").is_ok());
-        for bad in [
-            "*",
-            "*.",
-            "a.*.b",
-            "Example.com",
-            "a.com.",
-            "*a.com",
-            "a:80",
-        ] {
+        for bad in ["*", "*.", "a.*.b", "Example.com", "a.com.", "*a.com", "a:80"] {
             assert!(HostPattern::parse(bad).is_err(), "{bad}");
         }
         assert!(WorkspaceStub::parse("Test").is_err());

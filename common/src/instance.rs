@@ -19,9 +19,7 @@ use crate::id::{InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use crate::time::Timestamp;
 
 /// The state of an instance, as reported by its heart.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum InstanceState {
     /// Assigned to a node, where the heart is still preparing its directory.
@@ -45,9 +43,7 @@ pub enum InstanceState {
 /// The intended state of an instance that is assigned to a node.
 ///
 /// Instances that are missing from the assignment are stopped and removed.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum InstanceGoal {
     /// Ready to start, without a process.
@@ -99,12 +95,7 @@ impl FailureFields {
 impl Failure {
     /// A failure without output or fields.
     pub fn new(code: FailureCode, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            output_tail: String::new(),
-            fields: FailureFields::default(),
-        }
+        Self { code, message: message.into(), output_tail: String::new(), fields: FailureFields::default() }
     }
 }
 

@@ -21,24 +21,15 @@ pub struct Confinement {
 
 impl Confinement {
     /// No part.
-    pub const NONE: Self = Self {
-        network: false,
-        system_calls: false,
-    };
+    pub const NONE: Self = Self { network: false, system_calls: false };
 
     /// All parts.
-    pub const FULL: Self = Self {
-        network: true,
-        system_calls: true,
-    };
+    pub const FULL: Self = Self { network: true, system_calls: true };
 
     /// These parts, except those of `other`.
     #[must_use]
     pub const fn without(self, other: Self) -> Self {
-        Self {
-            network: self.network && !other.network,
-            system_calls: self.system_calls && !other.system_calls,
-        }
+        Self { network: self.network && !other.network, system_calls: self.system_calls && !other.system_calls }
     }
 }
 

@@ -48,9 +48,7 @@ impl JobKind {
 }
 
 /// The state of a job or step.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
     /// Waiting for another job of the application.
@@ -76,9 +74,7 @@ impl JobState {
 }
 
 /// The steps of a deployment, in order. Other jobs have some of them.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepName {
     /// The source is uploaded.
@@ -212,10 +208,7 @@ impl JobFailure {
 impl Job {
     /// Removes the steps that succeed without a process if a release only starts during `promote`.
     pub fn hide_empty_start(&mut self) {
-        if matches!(
-            self.kind,
-            JobKind::Deploy | JobKind::Promote | JobKind::Rollback
-        ) {
+        if matches!(self.kind, JobKind::Deploy | JobKind::Promote | JobKind::Rollback) {
             self.steps.retain(|step| {
                 !matches!(step.name, StepName::Start | StepName::Healthy)
                     || matches!(step.state, JobState::Running | JobState::Failed)
@@ -303,11 +296,7 @@ pub fn waiting_for_builds(node: &str, jobs: &[JobId]) -> String {
     let ids: Vec<String> = jobs.iter().map(ToString::to_string).collect();
     match ids.split_last() {
         Some((last, others @ [_, ..])) => {
-            format!(
-                "waiting for {} other builds on {node}: jobs {} and {last}",
-                ids.len(),
-                others.join(", ")
-            )
+            format!("waiting for {} other builds on {node}: jobs {} and {last}", ids.len(), others.join(", "))
         }
         Some((only, [])) => format!("waiting for another build on {node}: job {only}"),
         None => format!("waiting for other builds on {node}"),

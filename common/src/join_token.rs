@@ -39,9 +39,7 @@ crate::debug_fields!(JoinToken, endpoints, fingerprint);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinTokenError {
     /// It does not have three parts.
-    #[error(
-        "a join token has three parts with `/` between them: addresses, fingerprint, secret; copy the whole token"
-    )]
+    #[error("a join token has three parts with `/` between them: addresses, fingerprint, secret; copy the whole token")]
     Parts,
     /// The addresses are not valid.
     #[error(
@@ -49,14 +47,10 @@ pub enum JoinTokenError {
     )]
     Endpoints,
     /// The fingerprint is not valid.
-    #[error(
-        "the second part of a join token is a fingerprint of 64 hexadecimal digits; copy the whole token"
-    )]
+    #[error("the second part of a join token is a fingerprint of 64 hexadecimal digits; copy the whole token")]
     Fingerprint,
     /// The secret is not valid.
-    #[error(
-        "the third part of a join token is a secret of at least 32 letters and digits; copy the whole token"
-    )]
+    #[error("the third part of a join token is a secret of at least 32 letters and digits; copy the whole token")]
     Secret,
 }
 
@@ -70,26 +64,16 @@ impl FromStr for JoinToken {
         else {
             return Err(JoinTokenError::Parts);
         };
-        let endpoints: Vec<String> = endpoints
-            .split(',')
-            .take(ENDPOINTS_MAX + 1)
-            .map(str::to_owned)
-            .collect();
+        let endpoints: Vec<String> = endpoints.split(',').take(ENDPOINTS_MAX + 1).map(str::to_owned).collect();
         if endpoints.len() > ENDPOINTS_MAX || !endpoints.iter().all(|text| is_endpoint(text)) {
             return Err(JoinTokenError::Endpoints);
         }
-        let fingerprint = fingerprint
-            .parse::<Digest>()
-            .map_err(|_| JoinTokenError::Fingerprint)?;
+        let fingerprint = fingerprint.parse::<Digest>().map_err(|_| JoinTokenError::Fingerprint)?;
         let is_secret = secret.bytes().all(|byte| byte.is_ascii_alphanumeric());
         if !is_secret || !SECRET_CHARACTERS.contains(&secret.len()) {
             return Err(JoinTokenError::Secret);
         }
-        Ok(Self {
-            endpoints,
-            fingerprint,
-            secret: secret.to_owned(),
-        })
+        Ok(Self { endpoints, fingerprint, secret: secret.to_owned() })
     }
 }
 
@@ -134,10 +118,7 @@ mod tests {
             (good.replace("a:1", "a"), JoinTokenError::Endpoints),
             (good.replace("a:1", "a:0"), JoinTokenError::Endpoints),
             (good.replace("a:1", "a:1,"), JoinTokenError::Endpoints),
-            (
-                good.replace("a:1", &"a:1,".repeat(20)),
-                JoinTokenError::Endpoints,
-            ),
+            (good.replace("a:1", &"a:1,".repeat(20)), JoinTokenError::Endpoints),
             ("a:1/12/34".to_owned(), JoinTokenError::Fingerprint),
             (good[..good.len() - 1].to_owned(), JoinTokenError::Secret),
         ] {

@@ -32,9 +32,7 @@ pub enum LaunchError {
     #[error("the command has more than {ARGUMENTS_MAX} words")]
     TooManyWords,
     /// A percent sign that is not part of `%(port)d` or `%%`.
-    #[error(
-        "`{found}` is neither `%(port)d`, which stands for the port, nor `%%`, which stands for a percent sign"
-    )]
+    #[error("`{found}` is neither `%(port)d`, which stands for the port, nor `%%`, which stands for a percent sign")]
     LonePercent {
         /// The percent sign and the text after it, shortened.
         found: String,
@@ -109,15 +107,7 @@ impl Word {
     /// The word, with all unwanted characters replaced by NUL.
     pub(crate) fn masked(&self, is_wanted: impl Fn(Quoting) -> bool) -> String {
         let characters = self.0.iter();
-        characters
-            .map(|(character, written)| {
-                if is_wanted(*written) {
-                    *character
-                } else {
-                    '\0'
-                }
-            })
-            .collect()
+        characters.map(|(character, written)| if is_wanted(*written) { *character } else { '\0' }).collect()
     }
 }
 
@@ -175,10 +165,7 @@ fn double_quoted(characters: &mut Chars<'_>, word: &mut Word) -> Result<(), Laun
 fn substitute(word: &str, port: Option<u16>) -> Result<String, LaunchError> {
     let mut result = String::with_capacity(word.len());
     let mut rest = word;
-    while let Some((before, from_percent)) = rest
-        .find('%')
-        .and_then(|index| rest.split_at_checked(index))
-    {
+    while let Some((before, from_percent)) = rest.find('%').and_then(|index| rest.split_at_checked(index)) {
         result.push_str(before);
         if let Some(after) = from_percent.strip_prefix("%%") {
             result.push('%');
@@ -202,20 +189,13 @@ mod tests {
     use super::*;
 
     fn check(command: &str, expected: &[&str]) {
-        assert_eq!(
-            arguments(command, Some(20_000)).unwrap(),
-            expected,
-            "{command}"
-        );
+        assert_eq!(arguments(command, Some(20_000)).unwrap(), expected, "{command}");
     }
 
     #[test]
     fn words_are_split_as_a_shell_splits_them() {
         check("a  b\tc\nd", &["a", "b", "c", "d"]);
-        check(
-            r#"a 'b  c' "d \" \$ \x" e\ f """#,
-            &["a", "b  c", r#"d " $ \x"#, "e f", ""],
-        );
+        check(r#"a 'b  c' "d \" \$ \x" e\ f """#, &["a", "b  c", r#"d " $ \x"#, "e f", ""]);
         check("py'th'on \"a\"'b'", &["python", "ab"]);
         check("a\\\nb", &["ab"]);
     }
@@ -224,9 +204,7 @@ mod tests {
     fn other_shell_syntax_is_not_interpreted() {
         check(
             "echo $(id) `id` $HOME * a;b c&&d >e #f -x é",
-            &[
-                "echo", "$(id)", "`id`", "$HOME", "*", "a;b", "c&&d", ">e", "#f", "-x", "é",
-            ],
+            &["echo", "$(id)", "`id`", "$HOME", "*", "a;b", "c&&d", ">e", "#f", "-x", "é"],
         );
     }
 
@@ -245,32 +223,13 @@ mod tests {
         assert_eq!(found("", Some(1)), LaunchError::NoProgram);
         assert_eq!(found(" \n ", Some(1)), LaunchError::NoProgram);
         assert_eq!(found("'' a", Some(1)), LaunchError::NoProgram);
-        assert_eq!(
-            found("a 'b", Some(1)),
-            LaunchError::OpenQuote { quote: '\'' }
-        );
-        assert_eq!(
-            found("a \"b\\", Some(1)),
-            LaunchError::OpenQuote { quote: '"' }
-        );
+        assert_eq!(found("a 'b", Some(1)), LaunchError::OpenQuote { quote: '\'' });
+        assert_eq!(found("a \"b\\", Some(1)), LaunchError::OpenQuote { quote: '"' });
         assert_eq!(found("a \\", Some(1)), LaunchError::TrailingBackslash);
         assert_eq!(found("a %(port)d", None), LaunchError::NoPort);
-        assert_eq!(
-            found("a 5% b", Some(1)),
-            LaunchError::LonePercent {
-                found: "%".to_owned()
-            }
-        );
-        assert_eq!(
-            found("a %(prot)d/b", Some(1)),
-            LaunchError::LonePercent {
-                found: "%(prot)d".to_owned()
-            }
-        );
-        assert_eq!(
-            found(&"a ".repeat(ARGUMENTS_MAX + 1), Some(1)),
-            LaunchError::TooManyWords
-        );
+        assert_eq!(found("a 5% b", Some(1)), LaunchError::LonePercent { found: "%".to_owned() });
+        assert_eq!(found("a %(prot)d/b", Some(1)), LaunchError::LonePercent { found: "%(prot)d".to_owned() });
+        assert_eq!(found(&"a ".repeat(ARGUMENTS_MAX + 1), Some(1)), LaunchError::TooManyWords);
     }
 
     proptest! {

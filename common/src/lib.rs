@@ -7,11 +7,7 @@
 //!
 //! This crate is pure: no clock, no randomness, no IO, no async, and no maps with an undefined order. Input is limited
 //! in size before it is parsed.
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::indexing_slicing,
-    clippy::arithmetic_side_effects
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 pub mod api;
 pub mod application;

@@ -106,11 +106,7 @@ pub struct Notice {
 impl Notice {
     /// A notice that belongs to no particular line.
     pub fn general(path: &str, message: String) -> Self {
-        Self {
-            line: 1,
-            path: path.to_owned(),
-            message,
-        }
+        Self { line: 1, path: path.to_owned(), message }
     }
 }
 
@@ -126,16 +122,10 @@ pub fn parse(text: &str) -> Result<CheckedManifest, Vec<Fault>> {
 ///
 /// # Errors
 /// As [`parse`].
-pub fn parse_with(
-    text: &str,
-    overrides: &overrides::Overrides,
-) -> Result<CheckedManifest, Vec<Fault>> {
+pub fn parse_with(text: &str, overrides: &overrides::Overrides) -> Result<CheckedManifest, Vec<Fault>> {
     let mut faults = Faults::default();
     if text.len() > MANIFEST_MAX_BYTES {
-        let message = format!(
-            "the manifest has {} bytes; at most {MANIFEST_MAX_BYTES} are allowed",
-            text.len()
-        );
+        let message = format!("the manifest has {} bytes; at most {MANIFEST_MAX_BYTES} are allowed", text.len());
         faults.push(Position::START, &Path::root(), message);
         return refused(faults);
     }
@@ -197,36 +187,23 @@ pub fn renamed(text: &str, name: &crate::id::ApplicationName) -> Option<String> 
 pub fn with_image(text: &str, instance_type: &InstanceTypeName, image: &str) -> Option<String> {
     let (root, _) = parse_foreign(text).ok()?;
     let mut types = root.get("instances")?.items().iter();
-    let node = types
-        .find(|node| node.get("name").and_then(tree::Node::text) == Some(instance_type.as_str()))?;
-    replace_text(
-        text,
-        node.get("runtime")?.get("parameters")?.get("image")?,
-        image,
-    )
+    let node = types.find(|node| node.get("name").and_then(tree::Node::text) == Some(instance_type.as_str()))?;
+    replace_text(text, node.get("runtime")?.get("parameters")?.get("image")?, image)
 }
 
 /// The `image_template` of each type that has one.
 pub fn image_templates(text: &str) -> BTreeMap<InstanceTypeName, String> {
     let root = parse_foreign(text).ok().map(|(root, _)| root);
-    let types = root
-        .iter()
-        .flat_map(|root| root.get("instances"))
-        .flat_map(tree::Node::items);
+    let types = root.iter().flat_map(|root| root.get("instances")).flat_map(tree::Node::items);
     let templates = types.filter_map(|node| {
-        let template = node
-            .get("runtime")?
-            .get("parameters")?
-            .get("image_template")?
-            .text()?;
+        let template = node.get("runtime")?.get("parameters")?.get("image_template")?.text()?;
         Some((node.get("name")?.text()?.parse().ok()?, template.to_owned()))
     });
     templates.collect()
 }
 
 fn replace_text(text: &str, node: &tree::Node, new: &str) -> Option<String> {
-    let [line, column] = [node.position.line, node.position.column]
-        .map(|from_one| from_one.saturating_sub(1) as usize);
+    let [line, column] = [node.position.line, node.position.column].map(|from_one| from_one.saturating_sub(1) as usize);
     let line_start: usize = text.split_inclusive('\n').take(line).map(str::len).sum();
     let (offset, _) = text.get(line_start..)?.char_indices().nth(column)?;
     let (before, rest) = text.split_at_checked(line_start.checked_add(offset)?)?;
@@ -241,12 +218,7 @@ pub fn parse_foreign(text: &str) -> Result<(Rc<tree::Node>, Vec<Fault>), Fault> 
     let mut faults = Faults::default();
     let root = tree::build_foreign(text, &mut faults);
     let mut faults = faults.into_result().err().unwrap_or_default();
-    let empty = || Fault {
-        line: 1,
-        column: 1,
-        path: String::new(),
-        message: "it is empty".to_owned(),
-    };
+    let empty = || Fault { line: 1, column: 1, path: String::new(), message: "it is empty".to_owned() };
     match root {
         Some(root) => Ok((root, faults)),
         None => Err(faults.pop().unwrap_or_else(empty)),
@@ -267,11 +239,6 @@ fn refused(faults: Faults) -> Result<CheckedManifest, Vec<Fault>> {
 
 impl From<EncodingError> for Fault {
     fn from(fault: EncodingError) -> Self {
-        Self {
-            line: fault.line,
-            column: fault.column,
-            path: String::new(),
-            message: fault.message,
-        }
+        Self { line: fault.line, column: fault.column, path: String::new(), message: fault.message }
     }
 }

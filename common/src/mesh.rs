@@ -64,21 +64,13 @@ impl Mesh {
     /// True if an address is behind a tunnel.
     pub fn leads_to(&self, to: SocketAddr) -> bool {
         let there = self.nodes.values().filter(|node| node.address == to.ip());
-        there
-            .flat_map(|node| &node.ports)
-            .any(|ports| ports.leads_to(to.port()))
+        there.flat_map(|node| &node.ports).any(|ports| ports.leads_to(to.port()))
     }
 
     /// The tunnels on other machines than that of `own`.
-    pub fn remote_tunnels(
-        &self,
-        own: NodeId,
-    ) -> impl Iterator<Item = (NodeId, IpAddr, &TunnelPorts)> {
+    pub fn remote_tunnels(&self, own: NodeId) -> impl Iterator<Item = (NodeId, IpAddr, &TunnelPorts)> {
         let own = self.nodes.get(&own).map(|node| node.address);
-        let others = self
-            .nodes
-            .iter()
-            .filter(move |(_, node)| Some(node.address) != own);
+        let others = self.nodes.iter().filter(move |(_, node)| Some(node.address) != own);
         others.filter_map(|(id, node)| Some((*id, node.address, node.ports.as_ref()?)))
     }
 

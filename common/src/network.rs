@@ -39,10 +39,7 @@ impl Network {
 
 impl From<IpAddr> for Network {
     fn from(address: IpAddr) -> Self {
-        Self {
-            prefix: bits(address),
-            length: 128,
-        }
+        Self { prefix: bits(address), length: 128 }
     }
 }
 
@@ -50,9 +47,7 @@ impl FromStr for Network {
     type Err = NetworkError;
 
     fn from_str(text: &str) -> Result<Self, NetworkError> {
-        let refused = || NetworkError {
-            found: text.to_owned(),
-        };
+        let refused = || NetworkError { found: text.to_owned() };
         let (address, length) = match text.split_once('/') {
             Some((address, length)) => (address, Some(length)),
             None => (text, None),
@@ -70,10 +65,7 @@ impl FromStr for Network {
             return Err(refused());
         }
         let length = length.saturating_add(offset);
-        Ok(Self {
-            prefix: bits(address) & mask(length),
-            length,
-        })
+        Ok(Self { prefix: bits(address) & mask(length), length })
     }
 }
 
@@ -103,9 +95,7 @@ fn bits(address: IpAddr) -> u128 {
 }
 
 fn mask(length: u32) -> u128 {
-    u128::MAX
-        .checked_shl(128_u32.saturating_sub(length))
-        .unwrap_or(0)
+    u128::MAX.checked_shl(128_u32.saturating_sub(length)).unwrap_or(0)
 }
 
 /// The header in which a router names the visitor behind several proxies. It counts only if `Connection` names it:
@@ -119,11 +109,7 @@ pub const CACHEABLE: &str = "pm-cacheable";
 /// The address in an entry of `X-Forwarded-For`. Some proxies add a port.
 pub fn forwarded_address(entry: &str) -> Option<IpAddr> {
     let entry = entry.trim();
-    let with_port = || {
-        entry
-            .parse::<std::net::SocketAddr>()
-            .map(|address| address.ip())
-    };
+    let with_port = || entry.parse::<std::net::SocketAddr>().map(|address| address.ip());
     entry.parse().or_else(|_| with_port()).ok()
 }
 
@@ -136,11 +122,7 @@ pub fn list(addresses: &[impl fmt::Display]) -> String {
 /// True for an address that the internet cannot reach.
 pub fn is_private(address: IpAddr) -> bool {
     const PRIVATE: &str = "10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.168.0.0/16 198.18.0.0/15 ::1 fc00::/7 fe80::/10";
-    PRIVATE.split(' ').any(|network| {
-        network
-            .parse()
-            .is_ok_and(|network: Network| network.contains(address))
-    })
+    PRIVATE.split(' ').any(|network| network.parse().is_ok_and(|network: Network| network.contains(address)))
 }
 
 #[cfg(test)]

@@ -10,9 +10,7 @@ use serde_json::Value;
 use crate::id::{NodeId, PluginName};
 
 /// A role of a node.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     /// Replicates the state, makes decisions, and serves the API.
@@ -24,9 +22,7 @@ pub enum Role {
 }
 
 /// Whether a node is available for instances.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeState {
     /// Accepts new instances.
@@ -85,10 +81,7 @@ impl BuildCapacity {
 /// Two at once: compilers use all cores, and instances need some.
 impl Default for BuildCapacity {
     fn default() -> Self {
-        Self {
-            at_once: 2,
-            is_reserved: false,
-        }
+        Self { at_once: 2, is_reserved: false }
     }
 }
 
@@ -119,29 +112,15 @@ impl Node {
     /// The URL of its API at its first public address.
     pub fn public_api(&self) -> Option<String> {
         let (scheme, rest) = self.description.api.split_once("://")?;
-        let port = rest
-            .trim_end_matches('/')
-            .rsplit_once(':')?
-            .1
-            .parse()
-            .ok()?;
-        Some(format!(
-            "{scheme}://{}",
-            SocketAddr::new(*self.public_addresses.first()?, port)
-        ))
+        let port = rest.trim_end_matches('/').rsplit_once(':')?.1.parse().ok()?;
+        Some(format!("{scheme}://{}", SocketAddr::new(*self.public_addresses.first()?, port)))
     }
 }
 
 impl NodeDescription {
     /// The addresses that it uses with other nodes: that of its instances, and that of its API unless it is a name.
     pub fn peer_addresses(&self) -> BTreeSet<IpAddr> {
-        let api = self
-            .api
-            .split('/')
-            .find_map(|part| part.parse::<SocketAddr>().ok());
-        api.map(|api| api.ip())
-            .into_iter()
-            .chain([self.address])
-            .collect()
+        let api = self.api.split('/').find_map(|part| part.parse::<SocketAddr>().ok());
+        api.map(|api| api.ip()).into_iter().chain([self.address]).collect()
     }
 }

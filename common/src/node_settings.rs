@@ -33,19 +33,10 @@ impl FromStr for Endpoint {
         let rule = || format!("`{text}` is not HOST:PORT, such as 10.0.0.1:4250");
         // Also accepts the URL of the API.
         let bare = text.strip_prefix("https://").unwrap_or(text);
-        let (host, port) = bare
-            .trim_end_matches('/')
-            .rsplit_once(':')
-            .ok_or_else(rule)?;
+        let (host, port) = bare.trim_end_matches('/').rsplit_once(':').ok_or_else(rule)?;
         let port: u16 = port.parse().map_err(|_| rule())?;
-        let host = match host
-            .strip_prefix('[')
-            .and_then(|host| host.strip_suffix(']'))
-        {
-            Some(address) => address
-                .parse::<std::net::Ipv6Addr>()
-                .map_err(|_| rule())?
-                .to_string(),
+        let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+            Some(address) => address.parse::<std::net::Ipv6Addr>().map_err(|_| rule())?.to_string(),
             None => host.to_owned(),
         };
         let is_name = |host: &str| is_alphanumeric_or(host, ".-_");
@@ -89,10 +80,9 @@ impl FromStr for NodeTag {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text.split_once('=') {
-            Some((key, value)) if !key.is_empty() => Ok(Self {
-                key: key.to_owned(),
-                value: Value::String(value.to_owned()),
-            }),
+            Some((key, value)) if !key.is_empty() => {
+                Ok(Self { key: key.to_owned(), value: Value::String(value.to_owned()) })
+            }
             Some(_) | None => Err(format!("`{text}` is not a tag, such as disk=ssd")),
         }
     }
@@ -109,15 +99,7 @@ mod tests {
             let url = format!("https://{good}/");
             assert_eq!(url.parse::<Endpoint>().unwrap().to_string(), good);
         }
-        for bad in [
-            "10.0.0.1",
-            ":4250",
-            "a b:1",
-            "host:0",
-            "host:65536",
-            "fd00::1",
-            "[x]:1",
-        ] {
+        for bad in ["10.0.0.1", ":4250", "a b:1", "host:0", "host:65536", "fd00::1", "[x]:1"] {
             assert!(bad.parse::<Endpoint>().is_err(), "{bad}");
         }
     }

@@ -40,18 +40,9 @@ pub enum Origin {
 impl Origin {
     /// True if no text is too long to be recorded.
     pub fn is_short(&self) -> bool {
-        let (Self::Remote {
-            address: text,
-            directory: other,
-        }
-        | Self::FirstCommit {
-            commit: text,
-            directory: other,
-        }
-        | Self::Path {
-            user: other,
-            path: text,
-        }) = self;
+        let (Self::Remote { address: text, directory: other }
+        | Self::FirstCommit { commit: text, directory: other }
+        | Self::Path { user: other, path: text }) = self;
         text.len().max(other.len()) <= TEXT_MAX_BYTES
     }
 }
@@ -63,10 +54,7 @@ impl fmt::Display for Origin {
             Self::Remote { address, directory } => (address.clone(), directory),
             Self::FirstCommit { commit, directory } => {
                 let short: String = commit.chars().take(7).collect();
-                (
-                    format!("the repository with the first commit {short}"),
-                    directory,
-                )
+                (format!("the repository with the first commit {short}"), directory)
             }
             Self::Path { user, path } => return write!(f, "{path} of {user}"),
         };
@@ -103,10 +91,7 @@ pub fn address(remote: &str) -> Option<String> {
     };
     let path = path.split(['?', '#']).next().unwrap_or(path);
     let path = path.trim_matches('/');
-    let path = path
-        .strip_suffix(".git")
-        .unwrap_or(path)
-        .trim_end_matches('/');
+    let path = path.strip_suffix(".git").unwrap_or(path).trim_end_matches('/');
     (!path.is_empty()).then(|| format!("{host}/{path}"))
 }
 

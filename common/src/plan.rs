@@ -59,32 +59,17 @@ impl PlanItem {
         let numbered = place.rsplit_once(':');
         let numbered = numbered.and_then(|(file, line)| Some((file, Some(line.parse().ok()?))));
         let (file, line) = numbered.unwrap_or((place, None));
-        Self {
-            kind: PlanItemKind::Conclusion,
-            file: Some(file.to_owned()),
-            line,
-            text: text.into(),
-            topic: None,
-        }
+        Self { kind: PlanItemKind::Conclusion, file: Some(file.to_owned()), line, text: text.into(), topic: None }
     }
 
     /// A notice.
     pub fn notice(text: impl Into<String>) -> Self {
-        Self {
-            kind: PlanItemKind::Notice,
-            file: None,
-            line: None,
-            text: text.into(),
-            topic: None,
-        }
+        Self { kind: PlanItemKind::Notice, file: None, line: None, text: text.into(), topic: None }
     }
 
     /// A warning.
     pub fn warning(text: impl Into<String>) -> Self {
-        Self {
-            kind: PlanItemKind::Warning,
-            ..Self::notice(text)
-        }
+        Self { kind: PlanItemKind::Warning, ..Self::notice(text) }
     }
 
     /// The item as a line of output, which shows its kind.

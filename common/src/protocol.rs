@@ -13,9 +13,7 @@ use serde::{Deserialize, Serialize};
 pub use self::features::Feature;
 
 /// The protocol version, which determines the commands, fields and rules that a program supports.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 // Generated clients have a class with this name.
 #[schemars(rename = "Release")]
@@ -58,14 +56,8 @@ mod tests {
     #[test]
     fn missing_protocol_version_defaults_to_the_first() {
         assert_eq!(ProtocolVersion::from_header(None), ProtocolVersion::FIRST);
-        assert_eq!(
-            ProtocolVersion::from_header(Some("two")),
-            ProtocolVersion::FIRST
-        );
+        assert_eq!(ProtocolVersion::from_header(Some("two")), ProtocolVersion::FIRST);
         let header = ProtocolVersion::CURRENT.to_string();
-        assert_eq!(
-            ProtocolVersion::from_header(Some(&header)),
-            ProtocolVersion::CURRENT
-        );
+        assert_eq!(ProtocolVersion::from_header(Some(&header)), ProtocolVersion::CURRENT);
     }
 }

@@ -8,9 +8,7 @@ const HTTP: u16 = 80;
 const HTTPS: u16 = 443;
 
 /// The public ports of the routers.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct RouterPorts {
     /// The port for HTTP.
     pub http: u16,
@@ -41,14 +39,8 @@ mod tests {
 
     #[test]
     fn url_includes_the_port_unless_it_is_the_default() {
-        let defaults = RouterPorts {
-            http: 80,
-            https: Some(443),
-        };
-        let others = RouterPorts {
-            http: 4253,
-            https: Some(4254),
-        };
+        let defaults = RouterPorts { http: 80, https: Some(443) };
+        let others = RouterPorts { http: 4253, https: Some(4254) };
 
         assert_eq!(defaults.url("a.test", false), "http://a.test/");
         assert_eq!(defaults.url("a.test", true), "https://a.test/");

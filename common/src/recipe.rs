@@ -62,8 +62,9 @@ impl Recipe {
         let name = &self.id.name;
         let review = match self.reviewed.zip(self.id.supported_until) {
             None => Some(format!("{name} lacks `reviewed` or `supported_until`")),
-            Some((at, _)) => (now.since(at) > REVIEW_AGE_MAX)
-                .then(|| format!("{name} was last reviewed on {}", day(at))),
+            Some((at, _)) => {
+                (now.since(at) > REVIEW_AGE_MAX).then(|| format!("{name} was last reviewed on {}", day(at)))
+            }
         };
         self.id.warnings(now).into_iter().chain(review).collect()
     }
@@ -77,41 +78,24 @@ impl RecipeVersion {
 
     /// The version in the catalog of `pm`, if that is newer.
     pub fn newer_built_in(&self) -> Option<&'static str> {
-        let (_, current) = CURRENT
-            .into_iter()
-            .find(|(name, _)| self.name.as_str() == *name)?;
+        let (_, current) = CURRENT.into_iter().find(|(name, _)| self.name.as_str() == *name)?;
         (numbers(current) > numbers(&self.version)).then_some(current)
     }
 
     /// The sentence about a known hole through which strangers get in.
     pub fn hole(&self) -> Option<String> {
         let Self { name, version, .. } = self;
-        let mut holes = HOLES
-            .iter()
-            .filter(|(program, ..)| name.as_str() == *program);
+        let mut holes = HOLES.iter().filter(|(program, ..)| name.as_str() == *program);
         let (.., effect) = holes.find(|(_, fixed, _)| numbers(version) < numbers(fixed))?;
         Some(format!("{name} {version} has a known hole: {effect}"))
     }
 
     /// That sentence, and the one about the end of its support.
     pub fn warnings(&self, now: Timestamp) -> Vec<String> {
-        let Self {
-            name,
-            version,
-            supported_until,
-        } = self;
-        let known = ENDED
-            .iter()
-            .find(|(program, series, _)| name.as_str() == *program && version == series);
-        let end = supported_until
-            .or_else(|| parse_day(known?.2))
-            .filter(|end| *end < now);
-        let ended = end.map(|end| {
-            format!(
-                "{name} {version} has had no security fixes since {}",
-                day(end)
-            )
-        });
+        let Self { name, version, supported_until } = self;
+        let known = ENDED.iter().find(|(program, series, _)| name.as_str() == *program && version == series);
+        let end = supported_until.or_else(|| parse_day(known?.2)).filter(|end| *end < now);
+        let ended = end.map(|end| format!("{name} {version} has had no security fixes since {}", day(end)));
         self.hole().into_iter().chain(ended).collect()
     }
 }
@@ -157,12 +141,7 @@ mod tests {
     fn released_versions_get_warnings_without_dates_of_their_own() {
         let now = parse_day("2026-12-30").unwrap();
 
-        assert!(
-            installed("gitea", "1.25.5")
-                .hole()
-                .unwrap()
-                .contains("CVE-2026-59774")
-        );
+        assert!(installed("gitea", "1.25.5").hole().unwrap().contains("CVE-2026-59774"));
         assert_eq!(installed("gitea", "28.4.0").warnings(now), [""; 0]);
         assert_eq!(
             installed("redmine", "5.0").warnings(now),
@@ -174,10 +153,7 @@ mod tests {
     #[test]
     fn recipe_is_stale_after_its_review_or_its_support() {
         let recipe = Recipe {
-            id: RecipeVersion {
-                supported_until: parse_day("2030-06-30"),
-                ..installed("wiki", "2")
-            },
+            id: RecipeVersion { supported_until: parse_day("2030-06-30"), ..installed("wiki", "2") },
             reviewed: parse_day("2030-01-01"),
             is_untried: false,
             title: String::new(),
@@ -186,8 +162,8 @@ mod tests {
             first_steps: String::new(),
         };
 
-        let counts = ["2030-03-01", "2030-06-30", "2030-07-01"]
-            .map(|day| recipe.stale_reasons(parse_day(day).unwrap()).len());
+        let counts =
+            ["2030-03-01", "2030-06-30", "2030-07-01"].map(|day| recipe.stale_reasons(parse_day(day).unwrap()).len());
 
         assert_eq!(counts, [0, 1, 2]);
     }

@@ -22,21 +22,13 @@ impl RuntimeSpec {
     pub fn leave_out_compilers(&mut self, startup: &[ShellScript]) {
         let launch = match &self.program {
             Program::Command { launch_command } => Some(launch_command),
-            Program::Static { .. }
-            | Program::Environment
-            | Program::Image(_)
-            | Program::Unsupported => None,
+            Program::Static { .. } | Program::Environment | Program::Image(_) | Program::Unsupported => None,
         };
-        let commands = startup
-            .iter()
-            .flat_map(|script| &script.commands)
-            .chain(launch);
-        let words: Vec<&str> = commands
-            .flat_map(|command| command.split([' ', '\'', '"', ';', '(', '\n']))
-            .collect();
+        let commands = startup.iter().flat_map(|script| &script.commands).chain(launch);
+        let words: Vec<&str> = commands.flat_map(|command| command.split([' ', '\'', '"', ';', '(', '\n'])).collect();
         for spec in &mut self.tools {
-            spec.is_left_out = Tool::find(&spec.name)
-                .is_some_and(|tool| tool.is_for_builds && !words.contains(&tool.program));
+            spec.is_left_out =
+                Tool::find(&spec.name).is_some_and(|tool| tool.is_for_builds && !words.contains(&tool.program));
         }
     }
 
@@ -62,10 +54,7 @@ impl VersionSpec {
 
     /// The same for a change.
     pub fn runtimes_mut(&mut self) -> impl Iterator<Item = &mut RuntimeSpec> {
-        let build = self
-            .prepare
-            .iter_mut()
-            .flat_map(|prepare| &mut prepare.runtime);
+        let build = self.prepare.iter_mut().flat_map(|prepare| &mut prepare.runtime);
         build.chain(self.instance_types.iter_mut().map(|spec| &mut spec.runtime))
     }
 
@@ -117,16 +106,9 @@ mod tests {
 
     #[test]
     fn tools_provide_runtimes_that_exist() {
-        let known: Vec<&str> = runtime::names()
-            .chain(service::servers().map(|server| server.runtime))
-            .collect();
+        let known: Vec<&str> = runtime::names().chain(service::servers().map(|server| server.runtime)).collect();
 
-        assert!(
-            TOOLS
-                .iter()
-                .filter_map(|tool| tool.runtime)
-                .all(|name| known.contains(&name))
-        );
+        assert!(TOOLS.iter().filter_map(|tool| tool.runtime).all(|name| known.contains(&name)));
         assert_eq!(ANY, runtime::LATEST);
     }
 
@@ -134,18 +116,12 @@ mod tests {
     fn instance_gets_a_compiler_only_if_it_calls_it() {
         let is_left_out = |command: &str| {
             let mut runtime = RuntimeSpec {
-                program: Program::Command {
-                    launch_command: command.to_owned(),
-                },
+                program: Program::Command { launch_command: command.to_owned() },
                 tools: vec![ToolSpec::new("go", ANY), ToolSpec::new("node", ANY)],
                 ..shell().unwrap()
             };
             runtime.leave_out_compilers(&[]);
-            runtime
-                .tools
-                .iter()
-                .map(|spec| spec.is_left_out)
-                .collect::<Vec<_>>()
+            runtime.tools.iter().map(|spec| spec.is_left_out).collect::<Vec<_>>()
         };
 
         assert_eq!(is_left_out("bin/cargo-tracker"), [true, false]);

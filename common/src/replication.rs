@@ -150,10 +150,7 @@ pub enum ServerStage {
 impl ServerStage {
     /// True for the stages of a primary whose PostgreSQL responds.
     pub const fn is_up(self) -> bool {
-        matches!(
-            self,
-            Self::Serving | Self::Joinable | Self::InSync | Self::Fenced | Self::Forced
-        )
+        matches!(self, Self::Serving | Self::Joinable | Self::InSync | Self::Fenced | Self::Forced)
     }
 }
 

@@ -44,10 +44,7 @@ impl ProjectFolder {
     /// Fills what is not given from `other`.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
-        Self {
-            directory: self.directory.or(other.directory),
-            manifest: self.manifest.or(other.manifest),
-        }
+        Self { directory: self.directory.or(other.directory), manifest: self.manifest.or(other.manifest) }
     }
 }
 
@@ -103,31 +100,20 @@ impl FetchError {
 
     /// An error that has only a reason.
     pub fn new(why: impl Into<String>) -> Self {
-        Self {
-            code: "failed".to_owned(),
-            why: why.into(),
-            ..Self::default()
-        }
+        Self { code: "failed".to_owned(), why: why.into(), ..Self::default() }
     }
 
     /// Reads the text that older programs have instead. Nothing else in this crate reads our own sentences.
     pub fn from_older_text(text: &str) -> Self {
         let rest = text.rsplit_once("\n  why: ").map_or(text, |(_, rest)| rest);
         let (why, next) = rest.rsplit_once("\n  next: ").unwrap_or((rest, ""));
-        Self {
-            next: (!next.is_empty()).then(|| next.trim().to_owned()),
-            ..Self::new(why.trim())
-        }
+        Self { next: (!next.is_empty()).then(|| next.trim().to_owned()), ..Self::new(why.trim()) }
     }
 
     /// The text for older programs.
     pub fn older_text(&self) -> String {
         let next = self.next.as_ref().map(|next| format!("\n  next: {next}"));
-        format!(
-            "error: could not deploy\n  why: {}{}",
-            self.why,
-            next.unwrap_or_default()
-        )
+        format!("error: could not deploy\n  why: {}{}", self.why, next.unwrap_or_default())
     }
 }
 

@@ -28,9 +28,7 @@ impl Revision {
     /// True if no text is too long.
     pub fn is_short(&self) -> bool {
         let texts = [&self.commit, &self.author, &self.subject];
-        texts
-            .iter()
-            .all(|text| text.chars().count() <= TEXT_MAX_CHARACTERS)
+        texts.iter().all(|text| text.chars().count() <= TEXT_MAX_CHARACTERS)
     }
 }
 

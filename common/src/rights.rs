@@ -7,9 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A role. Each one includes the rights of those before it.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[derive(Display)]
 #[display("{}", self.as_str())]
@@ -49,7 +47,6 @@ impl FromStr for UserRole {
 
     fn from_str(text: &str) -> Result<Self, UserRoleError> {
         let mut all = Self::ALL.into_iter();
-        all.find(|role| role.as_str().eq_ignore_ascii_case(text))
-            .ok_or(UserRoleError)
+        all.find(|role| role.as_str().eq_ignore_ascii_case(text)).ok_or(UserRoleError)
     }
 }

@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::application::{HttpsSpec, TimeoutsSpec};
 use crate::digest::Digest;
-use crate::id::{
-    ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, NodeId, VersionNumber,
-};
+use crate::id::{ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, NodeId, VersionNumber};
 use crate::rules::{RouteRules, is_default};
 use crate::time::Span;
 
@@ -92,12 +90,7 @@ impl Route {
     /// True if `test` holds for this route, that of a path, or a weighted one.
     pub fn any(&self, test: &impl Fn(&Self) -> bool) -> bool {
         let weighted = self.weighted.iter().map(|weighted| &weighted.route);
-        test(self)
-            || self
-                .paths
-                .values()
-                .chain(weighted)
-                .any(|route| route.any(test))
+        test(self) || self.paths.values().chain(weighted).any(|route| route.any(test))
     }
 
     /// Changes this route, those of its paths, and the weighted ones.
@@ -149,8 +142,7 @@ pub const WAKE_PATH: &str = "/v1/node/wake/{instance}";
 
 /// True if a URL's path is `prefix`, or below it.
 pub fn is_below(path: &str, prefix: &str) -> bool {
-    path.strip_prefix(prefix)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 impl RoutingTable {

@@ -18,9 +18,7 @@ pub const VALUE_MAX_BYTES: usize = 100 * 1024;
 pub const VALUES_MAX_BYTES: usize = 256 * 1024;
 
 /// The name of a variable.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[derive(Display, Into)]
 pub struct VariableName(String);
@@ -48,10 +46,7 @@ impl FromStr for VariableName {
     fn from_str(text: &str) -> Result<Self, VariableNameError> {
         match variable_name(text) {
             Ok(()) => Ok(Self(text.to_owned())),
-            Err(reason) => Err(VariableNameError {
-                found: text.chars().take(64).collect(),
-                reason,
-            }),
+            Err(reason) => Err(VariableNameError { found: text.chars().take(64).collect(), reason }),
         }
     }
 }
@@ -72,10 +67,7 @@ pub struct Settings<T> {
 
 impl<T> Default for Settings<T> {
     fn default() -> Self {
-        Self {
-            all: BTreeMap::new(),
-            types: BTreeMap::new(),
-        }
+        Self { all: BTreeMap::new(), types: BTreeMap::new() }
     }
 }
 
@@ -88,10 +80,8 @@ impl<T> Settings<T> {
     /// All settings: the instance type, if limited to one, the name and the value.
     pub fn iter(&self) -> impl Iterator<Item = (Option<&InstanceTypeName>, &VariableName, &T)> {
         let all = self.all.iter().map(|(name, value)| (None, name, value));
-        let types = self.types.iter().flat_map(|(kind, own)| {
-            own.iter()
-                .map(move |(name, value)| (Some(kind), name, value))
-        });
+        let types =
+            self.types.iter().flat_map(|(kind, own)| own.iter().map(move |(name, value)| (Some(kind), name, value)));
         all.chain(types)
     }
 }

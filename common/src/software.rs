@@ -105,11 +105,7 @@ impl Software {
     /// # Errors
     /// Lists the known names.
     pub fn find(name: &str) -> Result<&'static Self, String> {
-        let found = ALL.iter().find(|one| {
-            one.names
-                .iter()
-                .any(|known| known.eq_ignore_ascii_case(name))
-        });
+        let found = ALL.iter().find(|one| one.names.iter().any(|known| known.eq_ignore_ascii_case(name)));
         found.ok_or_else(|| {
             let names: Vec<&str> = ALL.iter().map(Self::name).collect();
             format!("`{name}` is not one of {}", names.join(", "))
@@ -119,22 +115,14 @@ impl Software {
     /// True if it provides a runtime that the node has installed.
     pub fn is_offered_by(&self, node: &NodeDescription) -> bool {
         node.runtimes.iter().any(|(plugin, versions)| {
-            Some(plugin.as_str()) == self.runtime
-                && versions.iter().any(|one| one == runtime::LATEST)
+            Some(plugin.as_str()) == self.runtime && versions.iter().any(|one| one == runtime::LATEST)
         })
     }
 
     /// True if the node has noticed it, as far as its description can show that.
     pub fn is_ready_on(&self, node: &NodeDescription) -> bool {
-        if [Capability::Network, Capability::Dockerfiles]
-            .map(Capability::version)
-            .contains(&self.name())
-        {
-            return node
-                .runtimes
-                .values()
-                .flatten()
-                .any(|version| version == self.name());
+        if [Capability::Network, Capability::Dockerfiles].map(Capability::version).contains(&self.name()) {
+            return node.runtimes.values().flatten().any(|version| version == self.name());
         }
         self.runtime.is_none() || self.is_offered_by(node)
     }
@@ -147,9 +135,7 @@ impl Software {
 
 /// The command that installs these runtimes on all nodes, in backticks. None if it can install none of them.
 pub fn add_command(plugins: &[&str]) -> Option<String> {
-    let needed = ALL
-        .iter()
-        .filter(|one| one.runtime.is_some_and(|plugin| plugins.contains(&plugin)));
+    let needed = ALL.iter().filter(|one| one.runtime.is_some_and(|plugin| plugins.contains(&plugin)));
     let names: Vec<&str> = needed.map(Software::name).collect();
     (!names.is_empty()).then(|| format!("`pm runtime add {}`", names.join(" ")))
 }
@@ -161,13 +147,8 @@ mod tests {
     #[test]
     fn standard_set_and_all_managed_servers_can_be_installed() {
         assert!(STANDARD.iter().all(|name| Software::find(name).is_ok()));
-        let servers: Vec<&str> = crate::manifest::service::servers()
-            .map(|server| server.runtime)
-            .collect();
-        assert_eq!(
-            add_command(&servers).unwrap(),
-            "`pm runtime add postgres mariadb redis`"
-        );
+        let servers: Vec<&str> = crate::manifest::service::servers().map(|server| server.runtime).collect();
+        assert_eq!(add_command(&servers).unwrap(), "`pm runtime add postgres mariadb redis`");
         assert_eq!(Software::find("MySQL").unwrap().name(), "mariadb");
     }
 }

@@ -13,7 +13,8 @@ pub const SERVICE_VARIABLES_MAX_BYTES: usize = 16 * 1024;
 pub const MEDIA: &str = "media";
 
 /// The startup command that creates that directory, or links to that service.
-pub const LINK_MEDIA: &str = "if [ -d /data/media ] && [ ! -e media ]; then ln -s /data/media media; else mkdir -p media; fi";
+pub const LINK_MEDIA: &str =
+    "if [ -d /data/media ] && [ ! -e media ]; then ln -s /data/media media; else mkdir -p media; fi";
 
 /// The key of the services, which come last in a concluded manifest.
 pub const SERVICES_KEY: &str = "services";

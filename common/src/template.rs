@@ -29,51 +29,35 @@ pub struct Question {
 /// # Errors
 /// The line, and what is wrong there.
 pub fn questions(text: &str) -> Result<Vec<Question>, String> {
-    let (root, _) = parse_foreign(text)
-        .map_err(|fault| format!("{QUESTIONS_FILE}:{}: {}", fault.line, fault.message))?;
+    let (root, _) =
+        parse_foreign(text).map_err(|fault| format!("{QUESTIONS_FILE}:{}: {}", fault.line, fault.message))?;
     let expected = |line| {
         format!(
             "{QUESTIONS_FILE}:{line}: expected `questions`, a list with entries such as {{name: title, prompt: The title, default: Shop}}"
         )
     };
-    let list = root
-        .get("questions")
-        .filter(|list| !list.items().is_empty())
-        .ok_or_else(|| expected(root.position.line))?;
+    let list =
+        root.get("questions").filter(|list| !list.items().is_empty()).ok_or_else(|| expected(root.position.line))?;
     let read = list.items().iter().map(|node| {
         let text = |key| node.get(key)?.text().map(str::to_owned);
         let name = text("name").ok_or_else(|| expected(node.position.line))?;
-        Ok(Question {
-            prompt: text("prompt").unwrap_or_else(|| name.clone()),
-            default: text("default"),
-            name,
-        })
+        Ok(Question { prompt: text("prompt").unwrap_or_else(|| name.clone()), default: text("default"), name })
     });
     read.collect()
 }
 
 /// Replaces the placeholders that have an answer. In pages, the answers stay text for browsers and template engines.
 pub fn fill(text: &str, answers: &BTreeMap<String, String>, file_name: &str) -> String {
-    let is_page = [".html", ".htm", ".ejs", ".erb"]
-        .iter()
-        .any(|end| file_name.ends_with(end));
+    let is_page = [".html", ".htm", ".ejs", ".erb"].iter().any(|end| file_name.ends_with(end));
     let escape = |one: char| {
-        if is_page && "&<>\"'{}".contains(one) {
-            format!("&#{};", u32::from(one))
-        } else {
-            one.to_string()
-        }
+        if is_page && "&<>\"'{}".contains(one) { format!("&#{};", u32::from(one)) } else { one.to_string() }
     };
     let mut parts = text.split(OPENING);
     let mut filled = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let known = part
-            .split_once("}}")
-            .and_then(|(name, rest)| Some((answers.get(name)?, rest)));
-        let (start, rest) = known.map_or_else(
-            || (OPENING.to_owned(), part),
-            |(answer, rest)| (answer.chars().map(escape).collect(), rest),
-        );
+        let known = part.split_once("}}").and_then(|(name, rest)| Some((answers.get(name)?, rest)));
+        let (start, rest) = known
+            .map_or_else(|| (OPENING.to_owned(), part), |(answer, rest)| (answer.chars().map(escape).collect(), rest));
         filled.extend([start.as_str(), rest]);
     }
     filled
@@ -88,13 +72,7 @@ mod tests {
         let answers = BTreeMap::from([("title".to_owned(), "<{{pm:title}}".to_owned())]);
         let text = "{{ user }} {{pm:title}} {{pm:other}}";
 
-        assert_eq!(
-            fill(text, &answers, "README.md"),
-            "{{ user }} <{{pm:title}} {{pm:other}}"
-        );
-        assert_eq!(
-            fill(text, &answers, "base.html"),
-            "{{ user }} &#60;&#123;&#123;pm:title&#125;&#125; {{pm:other}}"
-        );
+        assert_eq!(fill(text, &answers, "README.md"), "{{ user }} <{{pm:title}} {{pm:other}}");
+        assert_eq!(fill(text, &answers, "base.html"), "{{ user }} &#60;&#123;&#123;pm:title&#125;&#125; {{pm:other}}");
     }
 }

@@ -26,8 +26,7 @@ const BOM: char = '\u{feff}';
 
 const CODE_PAGE: &str = "this line has a character that is not valid UTF-8, probably from an older code page (Latin-1, Windows-1252); save the file as UTF-8";
 const ZERO_BYTE: &str = "this is not text: it has a zero byte; save the file as UTF-8";
-const BROKEN_UTF_16: &str =
-    "this is UTF-16 with an incomplete character on this line; save the file as UTF-8";
+const BROKEN_UTF_16: &str = "this is UTF-16 with an incomplete character on this line; save the file as UTF-8";
 
 /// Decodes a file, and converts its line endings to `\n`.
 ///
@@ -45,11 +44,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
             Err(error) => {
                 let (before, _) = bytes.split_at(error.valid_up_to());
                 let readable = String::from_utf8_lossy(bytes);
-                return Err(encoding_error(
-                    &String::from_utf8_lossy(before),
-                    CODE_PAGE,
-                    &readable,
-                ));
+                return Err(encoding_error(&String::from_utf8_lossy(before), CODE_PAGE, &readable));
             }
         },
     };
@@ -70,11 +65,7 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingErro
     }
     let valid = char::decode_utf16(units.iter().copied()).map_while(Result::ok);
     let readable = String::from_utf16_lossy(&units);
-    Err(encoding_error(
-        &valid.collect::<String>(),
-        BROKEN_UTF_16,
-        &readable,
-    ))
+    Err(encoding_error(&valid.collect::<String>(), BROKEN_UTF_16, &readable))
 }
 
 /// The fault at the end of the text `before`.
@@ -96,8 +87,7 @@ fn unix_lines(text: &str) -> String {
 
 /// True if `text` has only ASCII letters, digits and characters of `others`. An empty text passes.
 pub fn is_alphanumeric_or(text: &str, others: &str) -> bool {
-    text.chars()
-        .all(|character| character.is_ascii_alphanumeric() || others.contains(character))
+    text.chars().all(|character| character.is_ascii_alphanumeric() || others.contains(character))
 }
 
 /// Quotes `word` for a shell, if necessary.
@@ -111,11 +101,7 @@ pub fn typed(word: &str) -> String {
 
 /// Joins `items` with `separator`, or returns `fallback` if there are none.
 pub fn join_or<T: Borrow<str>>(items: &[T], separator: &str, fallback: &str) -> String {
-    if items.is_empty() {
-        fallback.to_owned()
-    } else {
-        items.join(separator)
-    }
+    if items.is_empty() { fallback.to_owned() } else { items.join(separator) }
 }
 
 #[cfg(test)]
@@ -155,10 +141,7 @@ mod tests {
 
         assert_eq!((fault.line, fault.column), (3, 7));
         assert!(fault.message.contains("save the file as UTF-8"));
-        assert_eq!(
-            fault.readable.lines().nth(2),
-            Some("hi: Gr\u{fffd}\u{fffd}e")
-        );
+        assert_eq!(fault.readable.lines().nth(2), Some("hi: Gr\u{fffd}\u{fffd}e"));
     }
 
     #[test]
@@ -168,10 +151,7 @@ mod tests {
             (fault.line, fault.column, fault.message)
         };
         assert_eq!(position(b"PK\n\0\0"), (2, 1, ZERO_BYTE.to_owned()));
-        assert_eq!(
-            position(b"\xff\xfea\0\n\0b\0\0\xd8"),
-            (2, 2, BROKEN_UTF_16.to_owned())
-        );
+        assert_eq!(position(b"\xff\xfea\0\n\0b\0\0\xd8"), (2, 2, BROKEN_UTF_16.to_owned()));
         assert_eq!(position(b"\xff\xfea\0b"), (1, 2, BROKEN_UTF_16.to_owned()));
     }
 }

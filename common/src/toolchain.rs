@@ -105,9 +105,7 @@ impl ToolView {
     /// The advice for a version that has ended, if the project allows no later series.
     pub fn pin_advice(&self) -> Option<String> {
         let (tool, wanted) = (Tool::find(&self.name)?, &self.wanted);
-        let mut newest = tool
-            .default_series
-            .map_or_else(|| vec![u32::MAX], range::numbers);
+        let mut newest = tool.default_series.map_or_else(|| vec![u32::MAX], range::numbers);
         newest.extend([u32::MAX; 2]);
         (self.has_ended && !tool.allows(wanted, &newest))
             .then(|| format!("the project asks for `{wanted}`, so change that and deploy"))
@@ -115,13 +113,8 @@ impl ToolView {
 
     /// The reason to update it, if there is one.
     pub fn concern(&self) -> Option<String> {
-        let newer = self
-            .newer
-            .as_ref()
-            .map(|newer| format!("{newer} is available"));
-        self.has_ended
-            .then(|| "past its end of life".to_owned())
-            .or(newer)
+        let newer = self.newer.as_ref().map(|newer| format!("{newer} is available"));
+        self.has_ended.then(|| "past its end of life".to_owned()).or(newer)
     }
 }
 
@@ -129,11 +122,7 @@ impl ToolView {
 impl std::fmt::Display for ToolView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let title = Tool::find(&self.name).map_or(&*self.name, |tool| tool.title);
-        let place = if self.is_installed {
-            " of the nodes"
-        } else {
-            ""
-        };
+        let place = if self.is_installed { " of the nodes" } else { "" };
         write!(f, "{title} {}{place}", self.version)
     }
 }
@@ -141,11 +130,7 @@ impl std::fmt::Display for ToolView {
 impl ToolSpec {
     /// A request for which no version has been chosen.
     pub fn new(name: &str, wanted: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            wanted: wanted.to_owned(),
-            ..Self::default()
-        }
+        Self { name: name.to_owned(), wanted: wanted.to_owned(), ..Self::default() }
     }
 
     /// True if both ask for the same versions of the same tool.

@@ -32,9 +32,7 @@ pub fn decode(part: &str) -> Option<String> {
 /// The names between the slashes of a path, decoded where that is possible.
 pub fn names(path: &str) -> Vec<String> {
     let parts = path.split('/').filter(|part| !part.is_empty());
-    parts
-        .map(|part| decode(part).unwrap_or_else(|| part.to_owned()))
-        .collect()
+    parts.map(|part| decode(part).unwrap_or_else(|| part.to_owned())).collect()
 }
 
 /// True if no server could resolve a path to one above its beginning, even by decoding twice or normalizing Unicode.
@@ -64,11 +62,7 @@ impl PathPattern {
             }
             if let Some((start, end)) = part.split_once('*') {
                 let rest = names.get(index..)?.join("/");
-                let middle = rest
-                    .strip_prefix(start)?
-                    .strip_suffix(end)?
-                    .split('/')
-                    .map(encode);
+                let middle = rest.strip_prefix(start)?.strip_suffix(end)?.split('/').map(encode);
                 found.push(("splat".to_owned(), middle.collect::<Vec<_>>().join("/")));
                 return Some(found);
             }

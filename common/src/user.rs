@@ -12,9 +12,7 @@ const CHARACTERS_MAX: usize = 128;
 /// The name that a user logs in with: an e-mail address or a short name.
 ///
 /// Names are not case-sensitive, because phones capitalize the first letter.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[schemars(rename = "PersonName")]
 #[derive(Display, Into)]

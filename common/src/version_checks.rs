@@ -80,10 +80,7 @@ pub fn check_quantity(name: &InstanceTypeName, quantity: u32) -> Result<(), Spec
 
 /// The number of crons of all instance types.
 pub fn crons_of(spec: &VersionSpec) -> usize {
-    spec.instance_types
-        .iter()
-        .map(|instance_type| instance_type.crons.len())
-        .fold(0, usize::saturating_add)
+    spec.instance_types.iter().map(|instance_type| instance_type.crons.len()).fold(0, usize::saturating_add)
 }
 
 /// All runtimes of this release, with their version unless it depends on the node.

@@ -55,14 +55,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     )?;
     for (name, pair) in [
         ("bare", [StartMethod::Bare, StartMethod::Managed]),
-        (
-            "sandbox, bwrap",
-            [StartMethod::Bubblewrap, StartMethod::Sandboxed],
-        ),
-        (
-            "image, sandbox",
-            [StartMethod::Sandboxed, StartMethod::Image],
-        ),
+        ("sandbox, bwrap", [StartMethod::Bubblewrap, StartMethod::Sandboxed]),
+        ("image, sandbox", [StartMethod::Sandboxed, StartMethod::Image]),
     ] {
         if pair[1] == StartMethod::Image && bench.image.is_none() {
             continue;
@@ -112,10 +106,7 @@ impl std::ops::Add for Times {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self {
-            to_start: self.to_start + other.to_start,
-            to_end: self.to_end + other.to_end,
-        }
+        Self { to_start: self.to_start + other.to_start, to_end: self.to_end + other.to_end }
     }
 }
 
@@ -137,16 +128,9 @@ fn image(config: &Config, spawner: &Spawner) -> Result<Option<Sandbox>, Box<dyn 
     fs::copy("/bin/busybox", programs.join("true"))?;
     sandbox.home = "/".into();
     sandbox.mounts.clear();
-    sandbox.image = Some(ImageRoot {
-        hostname: "web".to_owned(),
-        directory: "/".into(),
-        is_init: true,
-        ..ImageRoot::default()
-    });
-    sandbox.users = Some(UserRange {
-        on_node: Some((user, 1 << 31)),
-        ..UserRange::default()
-    });
+    sandbox.image =
+        Some(ImageRoot { hostname: "web".to_owned(), directory: "/".into(), is_init: true, ..ImageRoot::default() });
+    sandbox.users = Some(UserRange { on_node: Some((user, 1 << 31)), ..UserRange::default() });
     sandbox.network = Some(Network {
         incoming: Some(((Ipv4Addr::LOCALHOST, 0).into(), 80)),
         peers: Vec::new(),
@@ -170,14 +154,7 @@ impl Bench {
         fs::create_dir_all(&directory)?;
         let spawner = Spawner::new(program.clone(), vec!["shim".into()]);
         let client = Client::new(&["http://127.0.0.1:1".to_owned()], "unused")?;
-        let config = |name| {
-            Config::new(
-                NodeId(1),
-                directory.join(name),
-                program.clone(),
-                client.clone(),
-            )
-        };
+        let config = |name| Config::new(NodeId(1), directory.join(name), program.clone(), client.clone());
         Ok(Self {
             sandbox: heart::instances::sandbox_planner::sample(&config("ordinary"), &spawner)?,
             image: image(&config("image"), &spawner)?,
@@ -223,17 +200,9 @@ impl Bench {
         ))
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the benchmark needs a pause, and has no event to wait for"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "the benchmark needs a pause, and has no event to wait for")]
     /// Measures `starts` starts. The shims' cleanup is awaited outside of the measurement.
-    fn measure(
-        &self,
-        starts: usize,
-        rest: Duration,
-        kind: StartMethod,
-    ) -> Result<Times, Box<dyn Error>> {
+    fn measure(&self, starts: usize, rest: Duration, kind: StartMethod) -> Result<Times, Box<dyn Error>> {
         let mut times = Times::default();
         for _ in 0..starts {
             std::thread::sleep(rest);
@@ -245,14 +214,9 @@ impl Bench {
                     StartMethod::Image => self.managed_start(self.image.as_ref())?,
                     StartMethod::Bubblewrap => {
                         let mut command = Command::new("bwrap");
-                        command
-                            .args(BUBBLEWRAP.split_ascii_whitespace())
-                            .arg(PROGRAM);
+                        command.args(BUBBLEWRAP.split_ascii_whitespace()).arg(PROGRAM);
                         let times = plain_start(&mut command)?;
-                        Times {
-                            to_start: times.to_end,
-                            ..times
-                        }
+                        Times { to_start: times.to_end, ..times }
                     }
                 };
         }
@@ -362,10 +326,7 @@ fn plain_start(command: &mut Command) -> Result<Times, Box<dyn Error>> {
 
 fn wait_end(process: &ProcessIdentity) -> Result<(), Box<dyn Error>> {
     if let Some(descriptor) = process.open_pidfd()? {
-        let mut events = [rustix::event::PollFd::new(
-            &descriptor,
-            rustix::event::PollFlags::IN,
-        )];
+        let mut events = [rustix::event::PollFd::new(&descriptor, rustix::event::PollFlags::IN)];
         rustix::event::poll(&mut events, None)?;
     }
     Ok(())

@@ -75,9 +75,7 @@ impl TryFrom<String> for ToolchainChannel {
         match text.to_ascii_lowercase().as_str() {
             Self::CONDA_FORGE => Ok(Self::CondaForge),
             Self::OFF => Ok(Self::Off),
-            url if url.starts_with("https://") || url.starts_with("http://") => {
-                Ok(Self::Mirror(Secret::new(text)))
-            }
+            url if url.starts_with("https://") || url.starts_with("http://") => Ok(Self::Mirror(Secret::new(text))),
             _ => Err(Error::ToolchainChannel),
         }
     }
@@ -120,10 +118,7 @@ impl Default for SandboxSettings {
         Self {
             isolation: Isolation::Prefer,
             users: DEFAULT_USERS,
-            limits: Limits {
-                pids: Some(DEFAULT_PIDS),
-                ..Limits::default()
-            },
+            limits: Limits { pids: Some(DEFAULT_PIDS), ..Limits::default() },
             host_directories: Vec::new(),
             hidden: Vec::new(),
             toolchains: ToolchainChannel::default(),
@@ -255,31 +250,10 @@ mod tests {
     #[test]
     fn invalid_configuration_is_refused_at_startup() {
         check(|_| {}, None);
-        check(
-            |config| config.data_dir = "data".into(),
-            Some(&Error::DataDirectory("data".into())),
-        );
-        check(
-            |config| config.shim_program = "pm".into(),
-            Some(&Error::ShimProgram("pm".into())),
-        );
-        check(
-            |config| config.ports = 80..=90,
-            Some(&Error::Ports {
-                first: 80,
-                last: 90,
-            }),
-        );
-        check(
-            |config| config.ports = RangeInclusive::new(3000, 2000),
-            Some(&Error::Ports {
-                first: 3000,
-                last: 2000,
-            }),
-        );
-        check(
-            |config| config.node_ttl = Span(10),
-            Some(&Error::NodeTtl(Span(10))),
-        );
+        check(|config| config.data_dir = "data".into(), Some(&Error::DataDirectory("data".into())));
+        check(|config| config.shim_program = "pm".into(), Some(&Error::ShimProgram("pm".into())));
+        check(|config| config.ports = 80..=90, Some(&Error::Ports { first: 80, last: 90 }));
+        check(|config| config.ports = RangeInclusive::new(3000, 2000), Some(&Error::Ports { first: 3000, last: 2000 }));
+        check(|config| config.node_ttl = Span(10), Some(&Error::NodeTtl(Span(10))));
     }
 }

@@ -97,9 +97,8 @@ impl Firewall {
         instances: impl FnOnce() -> BTreeMap<InstanceId, Option<u16>>,
     ) {
         let mut state = self.state.lock();
-        let ports = instances()
-            .into_iter()
-            .filter_map(|(id, port)| Some((id, state.ports.get(&id).copied().or(port)?)));
+        let ports =
+            instances().into_iter().filter_map(|(id, port)| Some((id, state.ports.get(&id).copied().or(port)?)));
         state.ports = ports.collect();
         state.admitted.clone_from(&assignment.admitted);
         self.apply_ports(&mut state);
@@ -119,7 +118,8 @@ impl Firewall {
     pub(crate) fn offer_ipv6(&self) -> bool {
         static WARNING: Once = Once::new();
         let warn = |error: &io::Error| {
-            WARNING.call_once(|| tracing::warn!(%error, "could not let own networks out over IPv6: they use only IPv4"));
+            WARNING
+                .call_once(|| tracing::warn!(%error, "could not let own networks out over IPv6: they use only IPv4"));
         };
         has_ipv6_route() && self.masquerade(Family::V6).inspect_err(warn).is_ok()
     }
@@ -131,41 +131,32 @@ impl Firewall {
         self.apply_ports(&mut state);
         drop(state);
         let forwarded = self.forwarded.lock().clone();
-        forwarded
-            .into_iter()
-            .try_for_each(|family| forwarding::apply(family, &self.forwarding_record, &self.tunnel))
+        forwarded.into_iter().try_for_each(|family| forwarding::apply(family, &self.forwarding_record, &self.tunnel))
     }
 
     fn apply_ports(&self, state: &mut FirewallState) {
         let Some(name) = &self.ports_table else {
             return;
         };
-        let table = Table::ports(
-            name,
-            state.ports.values().copied().collect(),
-            &state.admitted,
-        );
+        let table = Table::ports(name, state.ports.values().copied().collect(), &state.admitted);
         table.save(&self.tunnel.join("ports.nft"));
         let failure = match obstacle() {
-            Some(obstacle) if !geteuid().is_root() => Some(format!(
-                "{obstacle}: close them with another firewall, and run `pm cluster firewall open`"
-            )),
+            Some(obstacle) if !geteuid().is_root() => {
+                Some(format!("{obstacle}: close them with another firewall, and run `pm cluster firewall open`"))
+            }
             Some(obstacle) => Some(obstacle.to_owned()),
             None if state.installed.as_ref() == Some(&table) => None,
             None => table.install().err().map(|error| error.to_string()),
         };
         state.installed = failure.is_none().then_some(table);
-        self.failure
-            .send_replace(failure.filter(|_| !state.admitted.is_empty()));
+        self.failure.send_replace(failure.filter(|_| !state.admitted.is_empty()));
     }
 }
 
 /// The reason why this process cannot change the firewall.
 pub(crate) fn obstacle() -> Option<&'static str> {
     if geteuid().is_root() {
-        find_tool("nft")
-            .is_none()
-            .then_some("it lacks nftables: run `pm runtime add network`")
+        find_tool("nft").is_none().then_some("it lacks nftables: run `pm runtime add network`")
     } else {
         Some("its agent is not root")
     }
@@ -181,7 +172,11 @@ impl RuleChanges {
             // To the runtime, it is a socket for datagrams like any other.
             UdpSocket::from_std(socket.into())
         };
-        Self(open().inspect_err(|error| tracing::debug!(%error, "could not watch the firewall: checking it at intervals")).ok())
+        Self(
+            open()
+                .inspect_err(|error| tracing::debug!(%error, "could not watch the firewall: checking it at intervals"))
+                .ok(),
+        )
     }
 
     /// Waits for a change, and discards all reports so far.

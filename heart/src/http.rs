@@ -42,17 +42,10 @@ struct Runs {
 }
 
 /// The heart's routes, and the receiver of the requests for sleeping instances.
-pub(crate) fn routes(
-    executor: &Executor,
-    token_hashes: Vec<String>,
-) -> (Router, mpsc::Receiver<WakeRequest>) {
+pub(crate) fn routes(executor: &Executor, token_hashes: Vec<String>) -> (Router, mpsc::Receiver<WakeRequest>) {
     let gate = Gate::new(token_hashes);
     let (wake_routes, requests) = wake::routes(gate.clone(), executor);
-    let runs = Runs {
-        executor: executor.clone(),
-        permits: one_off::permits(),
-        sessions: one_off::permits(),
-    };
+    let runs = Runs { executor: executor.clone(), permits: one_off::permits(), sessions: one_off::permits() };
     let routes = Router::new()
         .route(HEART_RUN.path, post(run))
         .layer(DefaultBodyLimit::disable())
@@ -67,10 +60,7 @@ pub(crate) fn routes(
 }
 
 async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Response {
-    if gate.admits(
-        request.extensions().get::<PeerIdentity>(),
-        request.headers(),
-    ) {
+    if gate.admits(request.extensions().get::<PeerIdentity>(), request.headers()) {
         return next.run(request).await;
     }
     problem(
@@ -83,9 +73,7 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
 
 /// Runs a one-off command, which the first frame describes.
 async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
-    let chunks = body
-        .into_data_stream()
-        .take_while(|chunk| ready(chunk.is_ok()));
+    let chunks = body.into_data_stream().take_while(|chunk| ready(chunk.is_ok()));
     let mut chunks = chunks.filter_map(|chunk| ready(chunk.ok())).boxed();
     let mut frames = Frames::default();
     let begin: Option<HeartRun> = loop {
@@ -107,11 +95,7 @@ async fn run(State(runs): State<Arc<Runs>>, body: Body) -> Response {
         );
     };
     let is_session = begin.is_delegated && begin.command.iter().any(|word| word == SESSION_VERB);
-    let permits = if is_session {
-        &runs.sessions
-    } else {
-        &runs.permits
-    };
+    let permits = if is_session { &runs.sessions } else { &runs.permits };
     let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
         return problem(
             StatusCode::TOO_MANY_REQUESTS,

@@ -54,9 +54,7 @@ pub struct TunnelKeeper {
 /// If the process cannot be signaled, or the rules cannot be removed.
 pub fn stop(heart: &Path) -> io::Result<()> {
     match process::recorded(heart) {
-        Some(tunnel) => {
-            crate::process::shim::request_stop(&tunnel).and_then(|()| Table::no_tunnel().install())
-        }
+        Some(tunnel) => crate::process::shim::request_stop(&tunnel).and_then(|()| Table::no_tunnel().install()),
         None => Ok(()),
     }
 }
@@ -85,15 +83,8 @@ impl TunnelKeeper {
     ///
     /// # Errors
     /// None: failures are reported to the cluster.
-    pub async fn follow(
-        mut self,
-        client: Client,
-        shutdown: CancellationToken,
-    ) -> Result<(), Infallible> {
-        let (meshes, statuses) = (
-            watch::Sender::new(self.dialer.mesh()),
-            watch::Sender::default(),
-        );
+    pub async fn follow(mut self, client: Client, shutdown: CancellationToken) -> Result<(), Infallible> {
+        let (meshes, statuses) = (watch::Sender::new(self.dialer.mesh()), watch::Sender::default());
         let reporting = report(&client, self.node, statuses.subscribe());
         tokio::select! {
             () = watch_mesh(&client, &meshes) => {}
@@ -117,18 +108,12 @@ impl TunnelKeeper {
             if let Some(mesh) = mesh {
                 self.update(&mesh).await;
                 // The cluster may have forgotten an unchanged status, if it was restored.
-                if reported.replace(mesh.generation) != Some(mesh.generation)
-                    || *statuses.borrow() != self.status
-                {
+                if reported.replace(mesh.generation) != Some(mesh.generation) || *statuses.borrow() != self.status {
                     statuses.send_replace(self.status.clone());
                 }
             }
             let is_settled = self.status.failure.is_none() && self.status.plain_ports.is_empty();
-            let delay = if is_settled {
-                REPAIR_INTERVAL
-            } else {
-                recheck.next_wait()
-            };
+            let delay = if is_settled { REPAIR_INTERVAL } else { recheck.next_wait() };
             tokio::select! {
                 Ok(()) = meshes.changed() => recheck = RECHECK,
                 () = rules.next() => {}
@@ -155,8 +140,7 @@ impl TunnelKeeper {
         let (directory, node) = (tunnel_directory(&self.heart), self.node);
         let is_new = self.dialer.mesh().as_ref() != Some(mesh);
         // A busy machine has many sockets to look through.
-        let may_have_plain =
-            is_new || !self.status.is_encrypting || !self.status.plain_ports.is_empty();
+        let may_have_plain = is_new || !self.status.is_encrypting || !self.status.plain_ports.is_empty();
         let mut saved = Ok(());
         if is_new {
             let (file, text) = (directory.join(MESH_FILE), serde_json::to_vec(&**mesh)?);
@@ -169,19 +153,14 @@ impl TunnelKeeper {
         let known = mesh.ports_of(node);
         let process = match &mut self.process {
             Some(process) => process,
-            empty @ None => empty.insert(
-                TunnelProcess::listen(&self.heart, &self.ports, known.map(|ports| ports.tunnel))
-                    .await?,
-            ),
+            empty @ None => {
+                empty.insert(TunnelProcess::listen(&self.heart, &self.ports, known.map(|ports| ports.tunnel)).await?)
+            }
         };
         // Instances keep their ports when the node's settings change.
         let earlier = known.map_or(&self.ports, |ports| &ports.instances);
-        let instances =
-            *earlier.start().min(self.ports.start())..=*earlier.end().max(self.ports.end());
-        let ports = TunnelPorts {
-            tunnel: process.port,
-            instances,
-        };
+        let instances = *earlier.start().min(self.ports.start())..=*earlier.end().max(self.ports.end());
+        let ports = TunnelPorts { tunnel: process.port, instances };
         self.status.ports = Some(ports.clone());
         process.start(&self.heart).await?;
         self.status.plain_ports = blocking(move || {
@@ -191,15 +170,10 @@ impl TunnelKeeper {
             let table = Table::tunnel(&mesh, node, ports.tunnel);
             table.install()?;
             table.save(&directory.join("tunnel.nft"));
-            if may_have_plain {
-                plain_ports(&mesh, node, &ports)
-            } else {
-                Ok(BTreeSet::new())
-            }
+            if may_have_plain { plain_ports(&mesh, node, &ports) } else { Ok(BTreeSet::new()) }
         })
         .await?;
-        saved
-            .map_err(|error| io::Error::other(format!("could not save the list of nodes: {error}")))
+        saved.map_err(|error| io::Error::other(format!("could not save the list of nodes: {error}")))
     }
 }
 
@@ -216,24 +190,14 @@ fn save(file: &Path, text: &[u8]) -> io::Result<()> {
 async fn watch_mesh(client: &Client, meshes: &watch::Sender<Option<Arc<Mesh>>>) {
     let mut retry = RETRY;
     loop {
-        let known = meshes
-            .borrow()
-            .as_ref()
-            .map_or(Generation(0), |mesh| mesh.generation);
+        let known = meshes.borrow().as_ref().map_or(Generation(0), |mesh| mesh.generation);
         match client.watch(&MESH, (), WatchQuery::after(known)).await {
             Ok(Some(mesh)) => drop(meshes.send_replace(Some(Arc::new(mesh)))),
             Ok(None) => retry = RETRY,
             Err(error) => {
                 tracing::debug!(%error, "could not watch the tunnels");
-                sleep_until(
-                    Instant::now()
-                        + if error.is_removal() {
-                            REPAIR_INTERVAL
-                        } else {
-                            retry.next_wait()
-                        },
-                )
-                .await;
+                sleep_until(Instant::now() + if error.is_removal() { REPAIR_INTERVAL } else { retry.next_wait() })
+                    .await;
             }
         }
     }
@@ -255,22 +219,12 @@ async fn report(client: &Client, node: NodeId, mut statuses: watch::Receiver<Tun
 
 /// The ports at which other nodes have connections that bypass the tunnel, although the cluster is encrypted.
 fn plain_ports(mesh: &Mesh, node: NodeId, ports: &TunnelPorts) -> io::Result<BTreeSet<u16>> {
-    let others: BTreeSet<IpAddr> = mesh
-        .remote_tunnels(node)
-        .map(|(_, address, _)| address)
-        .collect();
+    let others: BTreeSet<IpAddr> = mesh.remote_tunnels(node).map(|(_, address, _)| address).collect();
     let mut found = BTreeSet::new();
-    for table in TCP_TABLES
-        .iter()
-        .filter(|_| mesh.wants_encryption && !others.is_empty())
-    {
-        let open = tcp_sockets(table)?.filter(|one| {
-            one.state == TCP_ESTABLISHED && others.contains(&one.remote.ip().to_canonical())
-        });
-        found.extend(
-            open.map(|one| one.local.port())
-                .filter(|port| ports.leads_to(*port)),
-        );
+    for table in TCP_TABLES.iter().filter(|_| mesh.wants_encryption && !others.is_empty()) {
+        let open = tcp_sockets(table)?
+            .filter(|one| one.state == TCP_ESTABLISHED && others.contains(&one.remote.ip().to_canonical()));
+        found.extend(open.map(|one| one.local.port()).filter(|port| ports.leads_to(*port)));
     }
     Ok(found)
 }

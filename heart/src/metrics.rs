@@ -60,39 +60,18 @@ impl Metrics {
         let report_failures = Counter::default();
         let actions = Counter::default();
         let since_contact = Gauge::<f64, AtomicU64>::default();
-        registry.register(
-            "silence_seconds",
-            "Time since the last acknowledged report was sent",
-            since_contact.clone(),
-        );
+        registry.register("silence_seconds", "Time since the last acknowledged report was sent", since_contact.clone());
         registry.register("instances", "Instances by state", Family::clone(&instances));
         registry.register("builds", "Builds on this node", builds.clone());
-        registry.register(
-            "restarts",
-            "Restarts after a failure, since the heart started",
-            restarts.clone(),
-        );
+        registry.register("restarts", "Restarts after a failure, since the heart started", restarts.clone());
         registry.register(
             "spawn_seconds",
             "Time from the decision to start a process until it was executed",
             spawns.clone(),
         );
-        registry.register(
-            "report_failures",
-            "Reports without an acknowledgment",
-            report_failures.clone(),
-        );
+        registry.register("report_failures", "Reports without an acknowledgment", report_failures.clone());
         registry.register("actions", "Actions carried out", actions.clone());
-        Arc::new(Self {
-            registry,
-            instances,
-            builds,
-            restarts,
-            spawns,
-            report_failures,
-            actions,
-            since_contact,
-        })
+        Arc::new(Self { registry, instances, builds, restarts, spawns, report_failures, actions, since_contact })
     }
 
     pub(crate) fn record_spawn(&self, elapsed: Duration) {
@@ -118,22 +97,14 @@ impl Metrics {
         used: &UsageCollector<'_>,
         since_contact: Span,
     ) -> String {
-        self.since_contact
-            .set(since_contact.duration().as_secs_f64());
+        self.since_contact.set(since_contact.duration().as_secs_f64());
         {
             let snapshot = snapshot.borrow();
             for (state, name) in STATES {
-                let count = snapshot
-                    .instances
-                    .iter()
-                    .filter(|instance| instance.state == state)
-                    .count();
-                self.instances
-                    .get_or_create(&StateLabel { state: name })
-                    .set(i64::try_from(count).unwrap_or(i64::MAX));
+                let count = snapshot.instances.iter().filter(|instance| instance.state == state).count();
+                self.instances.get_or_create(&StateLabel { state: name }).set(i64::try_from(count).unwrap_or(i64::MAX));
             }
-            self.builds
-                .set(i64::try_from(snapshot.builds.len()).unwrap_or(i64::MAX));
+            self.builds.set(i64::try_from(snapshot.builds.len()).unwrap_or(i64::MAX));
         }
         let mut text = String::new();
         prometheus_client::encoding::text::encode_registry(&mut text, &self.registry)
@@ -156,17 +127,10 @@ mod tests {
         let metrics = Metrics::new();
         metrics.record_restart();
 
-        let used = UsageCollector {
-            assignment: None,
-            usages: &Usages::new(),
-            names: Names::Shown,
-        };
+        let used = UsageCollector { assignment: None, usages: &Usages::new(), names: Names::Shown };
         let text = metrics.text(&snapshot, &used, Span(1500));
 
-        assert!(
-            text.contains("pm_heart_instances{state=\"running\"} 0"),
-            "{text}"
-        );
+        assert!(text.contains("pm_heart_instances{state=\"running\"} 0"), "{text}");
         assert!(text.contains("pm_heart_restarts_total 1"), "{text}");
         assert!(text.contains("pm_heart_silence_seconds 1.5"), "{text}");
         assert!(!text.contains("# EOF"));

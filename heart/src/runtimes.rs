@@ -76,11 +76,7 @@ pub trait Runtime: Sync {
     ///
     /// # Errors
     /// If the instance cannot be started with this runtime.
-    fn arguments(
-        &self,
-        start: &Start<'_>,
-        _program: Option<&Path>,
-    ) -> Result<Vec<String>, Failure> {
+    fn arguments(&self, start: &Start<'_>, _program: Option<&Path>) -> Result<Vec<String>, Failure> {
         start.launch_command()
     }
 }
@@ -111,14 +107,11 @@ pub struct Start<'a> {
 impl Start<'_> {
     fn launch_command(&self) -> Result<Vec<String>, Failure> {
         match &self.assigned.runtime.program {
-            Program::Command { launch_command } => {
-                common::launch::arguments(launch_command, self.port)
-                    .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))
+            Program::Command { launch_command } => common::launch::arguments(launch_command, self.port)
+                .map_err(|error| failure_of(FailureCode::LaunchFailed, &error)),
+            Program::Static { .. } | Program::Image(_) | Program::Environment | Program::Unsupported => {
+                Err(self.nothing_to_run())
             }
-            Program::Static { .. }
-            | Program::Image(_)
-            | Program::Environment
-            | Program::Unsupported => Err(self.nothing_to_run()),
         }
     }
 
@@ -146,8 +139,7 @@ impl<'a> NodeRuntime<'a> {
     pub(crate) fn of(spec: &'a RuntimeSpec) -> Result<Self, Failure> {
         let plugin = spec.plugin.as_str();
         let Some(runtime) = runtimes().find(|runtime| runtime.name() == plugin) else {
-            let text =
-                format!("this node does not support the runtime {plugin}: upgrade its agent");
+            let text = format!("this node does not support the runtime {plugin}: upgrade its agent");
             return Err(failure(FailureCode::Unsupported, text));
         };
         let language = match runtime.versions() {
@@ -155,12 +147,7 @@ impl<'a> NodeRuntime<'a> {
             Versions::Installed(_) if spec.has_own_language() => None,
             Versions::Installed(_) if spec.version == FETCHED && fetchable(plugin).is_some() => {
                 let fetched = fetchable(plugin);
-                return Ok(Self {
-                    spec,
-                    runtime,
-                    language: None,
-                    fetched,
-                });
+                return Ok(Self { spec, runtime, language: None, fetched });
             }
             Versions::Installed(language) => {
                 let installed = installed::versions(plugin);
@@ -171,12 +158,7 @@ impl<'a> NodeRuntime<'a> {
                 Some((language, newest.clone()))
             }
         };
-        Ok(Self {
-            spec,
-            runtime,
-            language,
-            fetched: None,
-        })
+        Ok(Self { spec, runtime, language, fetched: None })
     }
 
     /// Puts this version first in the `PATH` of commands. `directory` gets a directory with the runtime's commands.
@@ -215,23 +197,15 @@ impl<'a> NodeRuntime<'a> {
             *path = format!("{root}/bin:{path}");
             if fetched.plugin == NODE {
                 // Native modules need the headers of this version, whose node-gyp may only know this name.
-                environment
-                    .entry("npm_config_nodedir".to_owned())
-                    .or_insert(root);
+                environment.entry("npm_config_nodedir".to_owned()).or_insert(root);
             }
         }
         let Some((language, installed)) = &self.language else {
             return add_python_alias(environment, directory, has_sandbox);
         };
-        let prefix = installed
-            .program
-            .ancestors()
-            .nth(2)
-            .filter(|prefix| prefix.join("include/node/node.h").exists());
+        let prefix = installed.program.ancestors().nth(2).filter(|prefix| prefix.join("include/node/node.h").exists());
         if let Some(prefix) = prefix.filter(|_| self.runtime.name() == NODE) {
-            environment
-                .entry(NODE_HEADERS.to_owned())
-                .or_insert_with(|| prefix.display().to_string());
+            environment.entry(NODE_HEADERS.to_owned()).or_insert_with(|| prefix.display().to_string());
         }
         let path = environment.entry("PATH".to_owned()).or_default();
         *path = language
@@ -247,19 +221,11 @@ impl<'a> NodeRuntime<'a> {
 
     /// The program to execute and its arguments.
     pub(crate) fn arguments(&self, start: &Start<'_>) -> Result<Vec<String>, Failure> {
-        let installed = self
-            .language
-            .as_ref()
-            .map(|(_, installed)| installed.program.clone());
+        let installed = self.language.as_ref().map(|(_, installed)| installed.program.clone());
         let program = installed.or_else(|| {
             self.spec.toolchains().find_map(|toolchain| {
-                let tool = Tool::find(&toolchain.name)
-                    .filter(|tool| tool.runtime == Some(self.runtime.name()))?;
-                Some(
-                    Path::new(&toolchain.directory())
-                        .join("bin")
-                        .join(tool.program),
-                )
+                let tool = Tool::find(&toolchain.name).filter(|tool| tool.runtime == Some(self.runtime.name()))?;
+                Some(Path::new(&toolchain.directory()).join("bin").join(tool.program))
             })
         });
         self.runtime.arguments(start, program.as_deref())
@@ -280,13 +246,8 @@ pub(crate) fn add_toolchains(
         let directory = toolchain.directory();
         let path = environment.entry("PATH".to_owned()).or_default();
         *path = format!("{directory}/bin:{path}");
-        for (name, value) in Tool::find(&toolchain.name)
-            .into_iter()
-            .flat_map(|tool| tool.variables)
-        {
-            environment
-                .entry((*name).to_owned())
-                .or_insert_with(|| value.replace("{}", &directory));
+        for (name, value) in Tool::find(&toolchain.name).into_iter().flat_map(|tool| tool.variables) {
+            environment.entry((*name).to_owned()).or_insert_with(|| value.replace("{}", &directory));
         }
     }
     Ok(())
@@ -305,33 +266,22 @@ pub(crate) fn add_python_alias(
         return Ok(());
     }
     let commands = directory.commands();
-    language::write_command(&commands, "python", "python3", "")
-        .map_err(disk_failure("set up the command `python`"))?;
-    let commands = if has_sandbox {
-        COMMANDS.into()
-    } else {
-        commands.to_string_lossy()
-    };
+    language::write_command(&commands, "python", "python3", "").map_err(disk_failure("set up the command `python`"))?;
+    let commands = if has_sandbox { COMMANDS.into() } else { commands.to_string_lossy() };
     path.push_str(&format!(":{commands}"));
     Ok(())
 }
 
 fn fetchable(plugin: &str) -> Option<&'static FetchableLanguage> {
-    fetched_language::LANGUAGES
-        .iter()
-        .find(|language| language.plugin == plugin)
+    fetched_language::LANGUAGES.iter().find(|language| language.plugin == plugin)
 }
 
 /// Defines the command that fetches a language, with the package managers of this node's newest Node.js and Python.
 pub(crate) fn fetch_command() -> String {
-    let directories = package_manager_directories()
-        .map(|directory| common::launch::quoted(&directory.to_string_lossy()));
+    let directories =
+        package_manager_directories().map(|directory| common::launch::quoted(&directory.to_string_lossy()));
     let directories: Vec<String> = directories.collect();
-    format!(
-        "PATH={}:$PATH\n{}",
-        directories.join(":"),
-        include_str!("runtimes/fetch.sh")
-    )
+    format!("PATH={}:$PATH\n{}", directories.join(":"), include_str!("runtimes/fetch.sh"))
 }
 
 /// The directories of this node's newest Node.js and Python.
@@ -342,15 +292,12 @@ pub(crate) fn package_manager_directories() -> impl Iterator<Item = PathBuf> {
 
 /// The program of a runtime's newest version on this node.
 pub(crate) fn newest_program(plugin: &str) -> Option<PathBuf> {
-    language::newest(&installed::versions(plugin), LATEST)
-        .map(|installed| installed.program.clone())
+    language::newest(&installed::versions(plugin), LATEST).map(|installed| installed.program.clone())
 }
 
 /// The versions of a runtime on this node.
 pub(crate) fn installed_versions(plugin: &str) -> impl Iterator<Item = Vec<u32>> {
-    installed::versions(plugin)
-        .into_iter()
-        .map(|installed| installed.version.into())
+    installed::versions(plugin).into_iter().map(|installed| installed.version.into())
 }
 
 /// The programs of all installed versions on this node.
@@ -370,31 +317,23 @@ pub fn offered(settings: &SandboxSettings) -> BTreeMap<PluginName, Vec<String>> 
         versions.extend(fetchable(runtime.name()).map(|_| FETCHED.to_owned()));
         versions.extend(server::icu_version(runtime.name(), &installed));
         if runtime.name() == IMAGE {
-            versions.extend(
-                crate::packages::image::abilities(settings)
-                    .map(|ability| ability.version().to_owned()),
-            );
+            versions.extend(crate::packages::image::abilities(settings).map(|ability| ability.version().to_owned()));
             versions.extend(toolchain_abilities(settings).map(str::to_owned));
         }
         let name = PluginName::parse(runtime.name());
         (name.expect("our own names keep the rule"), versions)
     });
-    offered
-        .filter(|(_, versions)| !versions.is_empty())
-        .collect()
+    offered.filter(|(_, versions)| !versions.is_empty()).collect()
 }
 
 /// The architecture of the toolchains that this node can mount, and whether it fetches them.
 fn toolchain_abilities(settings: &SandboxSettings) -> impl Iterator<Item = &'static str> {
     let can_mount = settings.isolation != Isolation::None && installed::has_sandboxes();
     // The installer is a library for Python.
-    let has_installer =
-        installed_versions(PYTHON).any(|version| version.as_slice() >= [3, 10].as_slice());
+    let has_installer = installed_versions(PYTHON).any(|version| version.as_slice() >= [3, 10].as_slice());
     let can_fetch = can_mount && has_installer && settings.toolchains != ToolchainChannel::Off;
     let architecture = can_mount.then_some(std::env::consts::ARCH);
-    architecture
-        .into_iter()
-        .chain(can_fetch.then(|| Capability::Toolchains.version()))
+    architecture.into_iter().chain(can_fetch.then(|| Capability::Toolchains.version()))
 }
 
 #[cfg(test)]
@@ -431,10 +370,7 @@ mod tests {
         for name in declared {
             assert!(schema.contains(&format!("\"{name}\"")), "{name}: no schema");
             let row = format!("\n| `{name}` |");
-            assert!(
-                manual.contains(&row),
-                "{name}: no row in docs/reference/manifest.md"
-            );
+            assert!(manual.contains(&row), "{name}: no row in docs/reference/manifest.md");
         }
     }
 
@@ -442,21 +378,15 @@ mod tests {
     fn native_modules_get_the_headers_of_the_chosen_node() {
         let prefix = tempfile::tempdir().unwrap();
         host::write_private(&prefix.path().join("include/node/node.h"), b"").unwrap();
-        let Versions::Installed(language) = node::Node.versions() else {
-            unreachable!()
-        };
-        let installed = Installed {
-            version: Version::default(),
-            program: prefix.path().join("bin/node"),
-        };
+        let Versions::Installed(language) = node::Node.versions() else { unreachable!() };
+        let installed = Installed { version: Version::default(), program: prefix.path().join("bin/node") };
         let runtime = NodeRuntime {
             spec: &crate::tests::samples::instance(1).runtime,
             runtime: &node::Node,
             language: Some((language, installed)),
             fetched: None,
         };
-        let directory =
-            crate::machine::directories::Directories::new(prefix.path().to_owned()).sandbox_probe();
+        let directory = crate::machine::directories::Directories::new(prefix.path().to_owned()).sandbox_probe();
         let mut environment = BTreeMap::new();
         runtime.add_to(&mut environment, &directory, true).unwrap();
         assert_eq!(Path::new(&environment[NODE_HEADERS]), prefix.path());

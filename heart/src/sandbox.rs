@@ -164,19 +164,12 @@ impl Mount {
 
     /// A read-only mount.
     pub(crate) fn read(outside: impl Into<PathBuf>, inside: impl Into<PathBuf>) -> Self {
-        Self {
-            outside: outside.into(),
-            inside: inside.into(),
-            is_writable: false,
-        }
+        Self { outside: outside.into(), inside: inside.into(), is_writable: false }
     }
 
     /// A writable mount.
     pub(crate) fn write(outside: impl Into<PathBuf>, inside: impl Into<PathBuf>) -> Self {
-        Self {
-            is_writable: true,
-            ..Self::read(outside, inside)
-        }
+        Self { is_writable: true, ..Self::read(outside, inside) }
     }
 }
 
@@ -189,10 +182,7 @@ impl Sandbox {
             return Ok(unshare(CloneFlags::CLONE_NEWPID)?);
         }
         let (user, group) = (Uid::effective().as_raw(), Gid::effective().as_raw());
-        let inside = self
-            .users
-            .as_ref()
-            .map_or((user, group), |users| (users.user, users.group));
+        let inside = self.users.as_ref().map_or((user, group), |users| (users.user, users.group));
         unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWPID)?;
         fs::write("/proc/self/setgroups", "deny")?;
         fs::write("/proc/self/uid_map", format!("{} {user} 1", inside.0))?;
@@ -240,9 +230,7 @@ impl Sandbox {
     /// # Errors
     /// Says which part could not be set up.
     pub(crate) fn enter(&self, users: Option<&fs::File>) -> io::Result<()> {
-        self.set_up(users)
-            .and_then(|()| self.filter_calls())
-            .map_err(with_context("could not build its sandbox"))
+        self.set_up(users).and_then(|()| self.filter_calls()).map_err(with_context("could not build its sandbox"))
     }
 
     fn filter_calls(&self) -> io::Result<()> {
@@ -251,9 +239,7 @@ impl Sandbox {
             Some(users) if users.may_mount => CallFilter::ImageBuild,
             _ => CallFilter::Application,
         };
-        filter
-            .install()
-            .map_err(with_context("the filter of system calls"))
+        filter.install().map_err(with_context("the filter of system calls"))
     }
 
     fn set_up(&self, users: Option<&fs::File>) -> io::Result<()> {
@@ -269,23 +255,19 @@ impl Sandbox {
         if self.beside.is_some() {
             self.join_sandbox()?;
         } else {
-            let namespaces =
-                CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWCGROUP;
+            let namespaces = CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC | CloneFlags::CLONE_NEWCGROUP;
             unshare(namespaces).map_err(with_context("namespaces"))?;
             self.build(users)?;
         }
         if let Some(range) = &self.users {
-            return range
-                .enter(users)
-                .map_err(with_context("the users of its namespace"));
+            return range.enter(users).map_err(with_context("the users of its namespace"));
         }
         let Some(user) = self.user else {
             return Ok(());
         };
         let group = Gid::from_raw(user);
         // Programs open `/dev/stdout` by name.
-        fchown(rustix::stdio::stdout(), Some(user), Some(user))
-            .map_err(with_context("its output"))?;
+        fchown(rustix::stdio::stdout(), Some(user), Some(user)).map_err(with_context("its output"))?;
         nix::unistd::setgroups(&[])
             .and_then(|()| nix::unistd::setresgid(group, group, group))
             .and_then(|()| {

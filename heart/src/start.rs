@@ -143,11 +143,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let (newest, assignments) = watch::channel(stored.assignment.map(Arc::new));
     supervise_adopted(&executor, &stored.local, &assignments);
     let context = pacemaker_context(&config, clock, &contact, &stopping);
-    let follower = Follower {
-        context: context.clone(),
-        newest,
-        key: stored.key,
-    };
+    let follower = Follower { context: context.clone(), newest, key: stored.key };
     let (monitor, usages) = UsageMonitor::new(executor.clone(), snapshot.clone());
     let observations = Observations {
         metrics,
@@ -178,15 +174,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         pause: config.pause,
     };
     let instance_address = executor.address.clone();
-    let tasks = Tasks {
-        follower,
-        monitor,
-        reporter,
-        main_loop,
-        executor,
-        stopping,
-        lock: stored.lock,
-    };
+    let tasks = Tasks { follower, monitor, reporter, main_loop, executor, stopping, lock: stored.lock };
     Ok(Running {
         routes,
         counters: observations.counters(),
@@ -198,9 +186,7 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
 
 /// Reads the state on a thread that may block.
 async fn find(config: Config, stopping: CancellationToken) -> Result<StoredState, Error> {
-    host::spawn_blocking(move || load_state(&config, stopping))
-        .await
-        .map_err(Error::Task)?
+    host::spawn_blocking(move || load_state(&config, stopping)).await.map_err(Error::Task)?
 }
 
 /// The sources of reports and metrics.
@@ -249,11 +235,7 @@ impl Observations {
     fn text(&self, names: Names) -> String {
         let usages = Arc::clone(&self.usages.borrow());
         let assignment = self.assignments.borrow().clone();
-        let used = UsageCollector {
-            assignment: assignment.as_deref(),
-            usages: &usages,
-            names,
-        };
+        let used = UsageCollector { assignment: assignment.as_deref(), usages: &usages, names };
         let since_contact = self.contact.since_contact(self.clock.now());
         self.metrics.text(&self.snapshot, &used, since_contact)
     }
@@ -262,15 +244,10 @@ impl Observations {
 /// The contact of an earlier heart. If it is unknown, the adopted instances have one TTL until a pacemaker must
 /// respond.
 fn contact(clock: Clock, stored: &StoredState, configured: Span) -> Contact {
-    let cluster_ttl = stored
-        .assignment
-        .as_ref()
-        .map_or(Span(0), |stored| stored.node_ttl);
+    let cluster_ttl = stored.assignment.as_ref().map_or(Span(0), |stored| stored.node_ttl);
     let longest = clock.now().after(node_ttl(cluster_ttl, configured));
     let lease = stored.lease.as_ref();
-    let known = lease
-        .map(LeaseFile::until)
-        .filter(|until| *until > BootTime(0));
+    let known = lease.map(LeaseFile::until).filter(|until| *until > BootTime(0));
     Contact::new(known.map_or(longest, |until| clock.moment(until).min(longest)))
 }
 
@@ -331,18 +308,10 @@ impl Tasks {
             boxed(memory::guard(self.executor.clone())),
             boxed(disk_guard.run()),
             boxed(keep::retained::enforce_limits(directories(), stop())),
-            boxed(instance_logs::enforce_limits(
-                directories(),
-                assignments(),
-                stop(),
-            )),
+            boxed(instance_logs::enforce_limits(directories(), assignments(), stop())),
             boxed(network::follow(directories(), assignments(), stop())),
             boxed(nudges::watch_servers(directories(), assignments(), stop())),
-            boxed(network::follow_boundary(
-                directories(),
-                assignments(),
-                stop(),
-            )),
+            boxed(network::follow_boundary(directories(), assignments(), stop())),
             boxed(self.main_loop.run()),
         ]);
         let mut outcome = tasks.join_next().await.unwrap_or(Ok(()));
@@ -360,11 +329,7 @@ impl Tasks {
 ///
 /// # Errors
 /// If it cannot start, or ends without having been shut down.
-pub async fn run(
-    config: Config,
-    listener: TcpListener,
-    shutdown: CancellationToken,
-) -> Result<(), Error> {
+pub async fn run(config: Config, listener: TcpListener, shutdown: CancellationToken) -> Result<(), Error> {
     let running = start(config, shutdown.clone()).await?;
     axum::serve(listener, running.routes)
         .with_graceful_shutdown(shutdown.cancelled_owned())
@@ -386,44 +351,24 @@ fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredStat
         true => Some(LeaseFile::open(&directories.lease()).map_err(prepare(directories.lease()))?),
         false => None,
     };
-    let boot_id = ProcessIdentity::current()
-        .map_err(prepare(PathBuf::from("/proc")))?
-        .boot_id;
-    let packages = Packages::new(
-        directories.clone(),
-        config.client.clone(),
-        Crash(config.crash_at),
-        boot_id.clone(),
-        stopping,
-    );
-    packages
-        .clean_up()
-        .map_err(prepare(directories.packages()))?;
+    let boot_id = ProcessIdentity::current().map_err(prepare(PathBuf::from("/proc")))?.boot_id;
+    let packages =
+        Packages::new(directories.clone(), config.client.clone(), Crash(config.crash_at), boot_id.clone(), stopping);
+    packages.clean_up().map_err(prepare(directories.packages()))?;
     let runs = Runs::new(config.shim_program.clone(), Crash(config.crash_at));
     let planner = planner(config, &runs)?;
     let is_ours = |assignment: &Assignment| is_ours(assignment, config);
     let key = DiskKey::load(&directories.key()).map_err(prepare(directories.key()))?;
-    let assignment = stored_assignment::load(&directories.assignment(), &key, is_ours)
-        .unwrap_or_else(|error| {
-            tracing::error!(%error, "could not read the assignment on disk: waiting for a pacemaker");
-            None
-        });
+    let assignment = stored_assignment::load(&directories.assignment(), &key, is_ours).unwrap_or_else(|error| {
+        tracing::error!(%error, "could not read the assignment on disk: waiting for a pacemaker");
+        None
+    });
     let (journal, entries) = Journal::open(&directories.journal()).map_err(Error::Journal)?;
     let can_use = |directory: &WorkDirectory, application| planner.can_use(directory, application);
-    let instances =
-        adopt::adopt(&directories, entries, &boot_id, &can_use).map_err(Error::Adopt)?;
-    Trees::new(directories.clone())
-        .clean_up()
-        .map_err(prepare(directories.trees()))?;
-    let used_ports: Vec<u16> = instances
-        .values()
-        .filter_map(|stored| stored.entry.port)
-        .collect();
-    let local = Local {
-        instances,
-        ports: Ports::new(&config.ports, &used_ports),
-        ..Local::default()
-    };
+    let instances = adopt::adopt(&directories, entries, &boot_id, &can_use).map_err(Error::Adopt)?;
+    Trees::new(directories.clone()).clean_up().map_err(prepare(directories.trees()))?;
+    let used_ports: Vec<u16> = instances.values().filter_map(|stored| stored.entry.port).collect();
+    let local = Local { instances, ports: Ports::new(&config.ports, &used_ports), ..Local::default() };
     Ok(StoredState {
         key: Arc::new(key),
         journal,
@@ -440,10 +385,7 @@ fn load_state(config: &Config, stopping: CancellationToken) -> Result<StoredStat
 
 /// Creates the planner of sandboxes, and logs which features this node lacks.
 fn planner(config: &Config, runs: &Runs) -> Result<SandboxPlanner, Error> {
-    let probe = NodeProbe {
-        config,
-        spawner: runs.spawner(),
-    };
+    let probe = NodeProbe { config, spawner: runs.spawner() };
     let planner = probe.planner().map_err(Error::Isolation)?;
     let isolation = planner.isolation();
     if !isolation.lacks.is_empty() {
@@ -455,8 +397,7 @@ fn planner(config: &Config, runs: &Runs) -> Result<SandboxPlanner, Error> {
 
 /// Returns false, and logs it, if another node or cluster left the assignment in the directory.
 fn is_ours(assignment: &Assignment, config: &Config) -> bool {
-    let is_ours =
-        assignment.node == config.node && !is_other_cluster(&config.cluster, &assignment.cluster);
+    let is_ours = assignment.node == config.node && !is_other_cluster(&config.cluster, &assignment.cluster);
     if !is_ours {
         tracing::error!(
             node = %assignment.node,
@@ -476,12 +417,8 @@ fn supervise_adopted(executor: &Executor, local: &Local, assignments: &Assignmen
         let entry = &stored.entry;
         let is_starting = matches!(stored.condition, Condition::Starting(_));
         let stage = match is_starting {
-            true => Stage::Starting {
-                has_served: entry.has_served,
-            },
-            false => Stage::Running {
-                unready: entry.unready.clone(),
-            },
+            true => Stage::Starting { has_served: entry.has_served },
+            false => Stage::Running { unready: entry.unready.clone() },
         };
         let supervision = Supervision {
             instance: *id,

@@ -44,12 +44,8 @@ impl Shared {
     /// The mounts of a runtime's toolchains, which must be on this node.
     pub(crate) fn toolchain_mounts(&self, runtime: Option<&RuntimeSpec>) -> Vec<Mount> {
         let toolchains = runtime.into_iter().flat_map(RuntimeSpec::toolchains);
-        let mounts = toolchains.map(|toolchain| {
-            Mount::read(
-                self.packages.tree(&toolchain.package.digest),
-                toolchain.directory(),
-            )
-        });
+        let mounts = toolchains
+            .map(|toolchain| Mount::read(self.packages.tree(&toolchain.package.digest), toolchain.directory()));
         mounts.collect()
     }
 }

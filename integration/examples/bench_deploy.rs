@@ -37,9 +37,7 @@ async fn main() -> Result<()> {
     if first.as_deref() == Some(BARE_HEART) {
         return bare_heart().await;
     }
-    let rounds = first
-        .map_or(Ok(ROUNDS), |text| text.parse())
-        .context("the first argument is the number of rounds")?;
+    let rounds = first.map_or(Ok(ROUNDS), |text| text.parse()).context("the first argument is the number of rounds")?;
     let site = TestApp::site("bench", "ready")?;
     let dev = DevProcess::start().await?;
     let mut baselines = Vec::new();
@@ -58,10 +56,7 @@ async fn main() -> Result<()> {
     }
     let instances = dev.instances("bench").await?;
     println!("{:<58}{:>9}{:>9}", "milliseconds", "p50", "p99");
-    row(
-        "the application's own start, to its first 200",
-        &mut baselines,
-    );
+    row("the application's own start, to its first 200", &mut baselines);
     row("pm deploy, to the new version's first 200", &mut first);
     row("pm deploy, to its end (promoted, drained)", &mut totals);
     row("what the platform adds to the first 200", &mut added);
@@ -117,10 +112,7 @@ async fn wait_for_response(address: SocketAddr, host: &str) -> Result<()> {
         if poll.await.is_ok_and(|answer| answer.status == 200) {
             return Ok(());
         }
-        ensure!(
-            started.elapsed() < LIMIT,
-            "no answer from {host} at {address}"
-        );
+        ensure!(started.elapsed() < LIMIT, "no answer from {host} at {address}");
         interval.tick().await;
     }
 }
@@ -131,11 +123,7 @@ fn milliseconds(duration: Duration) -> f64 {
 
 fn row(name: &str, samples: &mut [f64]) {
     samples.sort_by(f64::total_cmp);
-    println!(
-        "{name:<58}{:>9.1}{:>9.1}",
-        quantile(samples, 0.50),
-        quantile(samples, 0.99)
-    );
+    println!("{name:<58}{:>9.1}{:>9.1}", quantile(samples, 0.50), quantile(samples, 0.99));
 }
 
 /// A quantile of sorted samples.
@@ -182,10 +170,7 @@ async fn memory(dev: &DevProcess, application: u32) -> Result<()> {
     let heart = start_bare_heart(&dev.directory().join("bare-heart")).await?;
     for (name, pid) in [
         ("pm dev with all three roles", dev.pid()?),
-        (
-            "a heart alone, without instances",
-            heart.id().context("the bare heart runs")?,
-        ),
+        ("a heart alone, without instances", heart.id().context("the bare heart runs")?),
         ("the shim of one instance", shim),
         ("pm static of one instance", application),
     ] {
@@ -208,17 +193,8 @@ fn inputs(pid: u32) -> Result<(u64, u64)> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
     let field = |name: &str| -> u64 {
         text.lines()
-            .find_map(|line| {
-                line.strip_prefix(name)?
-                    .split_whitespace()
-                    .next()?
-                    .parse()
-                    .ok()
-            })
+            .find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok())
             .unwrap_or_default()
     };
-    Ok((
-        field("Pss:"),
-        field("Private_Clean:") + field("Private_Dirty:"),
-    ))
+    Ok((field("Pss:"), field("Private_Clean:") + field("Private_Dirty:")))
 }

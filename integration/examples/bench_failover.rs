@@ -43,21 +43,14 @@ async fn main() -> Result<()> {
         };
         let is_leader = leader == dead;
         let elapsed = time_failover(&cluster, dead).await?;
-        println!(
-            "round {round}: {:.0} ms{}",
-            milliseconds(elapsed),
-            if is_leader { ", the leader" } else { "" }
-        );
+        println!("round {round}: {:.0} ms{}", milliseconds(elapsed), if is_leader { ", the leader" } else { "" });
         all.push(elapsed);
         if is_leader {
             leader_times.push(elapsed);
         }
         reconnect(&cluster, dead).await?;
     }
-    println!(
-        "\n{:<44}{:>8}{:>8}{:>8}",
-        "milliseconds", "p50", "p99", "rounds"
-    );
+    println!("\n{:<44}{:>8}{:>8}{:>8}", "milliseconds", "p50", "p99", "rounds");
     row("cable cut to replaced and routed", &mut all);
     row("  when the machine was the leader's", &mut leader_times);
     cluster.mark_passed();
@@ -76,10 +69,7 @@ async fn busiest_machine(cluster: &NamespaceCluster) -> Result<u8> {
     for instance in cluster.instances("web").await? {
         *counts.entry(instance.node).or_default() += 1;
     }
-    let (node, _) = counts
-        .into_iter()
-        .max_by_key(|(_, count)| *count)
-        .context("there are instances")?;
+    let (node, _) = counts.into_iter().max_by_key(|(_, count)| *count).context("there are instances")?;
     cluster.machine_of(node)
 }
 
@@ -100,10 +90,7 @@ async fn time_failover(cluster: &NamespaceCluster, dead: u8) -> Result<Duration>
         let mut seen = BTreeSet::new();
         for _ in 0..SWEEP_REQUESTS {
             let answer = cluster.get(alive[0], "web", "/instance");
-            let answer = tokio::time::timeout(ANSWER_LIMIT, answer)
-                .await
-                .ok()?
-                .ok()?;
+            let answer = tokio::time::timeout(ANSWER_LIMIT, answer).await.ok()?.ok()?;
             let answer: Value = serde_json::from_slice(&answer.body).ok()?;
             let instance: u64 = answer.get("instance")?.as_str()?.parse().ok()?;
             seen.insert(instance);

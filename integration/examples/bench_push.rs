@@ -25,9 +25,8 @@ const WORDS: u32 = 700;
 #[tokio::main]
 async fn main() -> Result<()> {
     let rounds = std::env::args().nth(1);
-    let rounds = rounds
-        .map_or(Ok(ROUNDS), |text| text.parse())
-        .context("the first argument is the number of rounds")?;
+    let rounds =
+        rounds.map_or(Ok(ROUNDS), |text| text.parse()).context("the first argument is the number of rounds")?;
     let site = TestApp::site("bench", "ready")?;
     let root = site.path().join("site");
     for file in 0..FILES {
@@ -51,12 +50,7 @@ async fn main() -> Result<()> {
         let bytes = received(&dev).await? - before;
         // One at a time.
         eventually("the deployment has ended", || async {
-            dev.application("bench")
-                .await
-                .ok()?
-                .job
-                .is_none()
-                .then_some(())
+            dev.application("bench").await.ok()?.job.is_none().then_some(())
         })
         .await?;
         let started = Instant::now();
@@ -72,10 +66,9 @@ async fn main() -> Result<()> {
     }
     println!("{FILES} files, {full_size} bytes as a package; one is changed\n");
     println!("{:<40}{:>12}{:>12}", "median of a round", "ms", "bytes");
-    for (name, times, bytes) in [
-        ("pm deploy, to its answer", &mut deploys, &mut uploaded),
-        ("rsync -a", &mut syncs, &mut synced),
-    ] {
+    for (name, times, bytes) in
+        [("pm deploy, to its answer", &mut deploys, &mut uploaded), ("rsync -a", &mut syncs, &mut synced)]
+    {
         times.sort_by(f64::total_cmp);
         bytes.sort_unstable();
         let middle = times.len() / 2;
@@ -129,34 +122,19 @@ impl Rsync {
             .kill_on_drop(true)
             .spawn()
             .context("rsync is needed")?;
-        eventually("the daemon listens", || async {
-            tokio::net::TcpStream::connect(("127.0.0.1", port))
-                .await
-                .ok()
-        })
-        .await?;
-        Ok(Self {
-            url: format!("rsync://127.0.0.1:{port}/target/"),
-            _daemon: daemon,
-        })
+        eventually("the daemon listens", || async { tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok() })
+            .await?;
+        Ok(Self { url: format!("rsync://127.0.0.1:{port}/target/"), _daemon: daemon })
     }
 
     /// Sends a directory; answers the bytes.
     async fn send(&self, directory: &Path) -> Result<u64> {
         let from = format!("{}/", directory.display());
-        let output = Command::new("rsync")
-            .args(["-a", "--stats", "--no-human-readable", &from, &self.url])
-            .output()
-            .await?;
+        let output =
+            Command::new("rsync").args(["-a", "--stats", "--no-human-readable", &from, &self.url]).output().await?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        ensure!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("Total bytes sent: "));
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let line = text.lines().find_map(|line| line.strip_prefix("Total bytes sent: "));
         Ok(line.context("it says how much it sent")?.trim().parse()?)
     }
 }

@@ -103,9 +103,7 @@ impl TestApp {
     /// # Errors
     /// If the temporary directory's name is not UTF-8.
     pub fn argument(&self) -> Result<&str> {
-        self.path()
-            .to_str()
-            .context("the directory's name is UTF-8")
+        self.path().to_str().context("the directory's name is UTF-8")
     }
 
     /// Writes a file, and replaces an existing one.
@@ -126,9 +124,7 @@ impl TestApp {
     /// # Errors
     /// If the parent is not in the manifest, or the file cannot be written.
     pub fn set(&mut self, pointer: &str, value: Value) -> Result<&mut Self> {
-        let (parent, key) = pointer
-            .rsplit_once('/')
-            .context("a pointer begins with a slash")?;
+        let (parent, key) = pointer.rsplit_once('/').context("a pointer begins with a slash")?;
         self.manifest
             .pointer_mut(parent)
             .and_then(Value::as_object_mut)

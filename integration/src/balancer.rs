@@ -78,18 +78,11 @@ impl Balancer {
 
     /// Starts a balancer that leaves this time between two requests.
     pub fn start_with_interval(routers: &[SocketAddr], host: &str, interval: Duration) -> Self {
-        let shared = Arc::new(Shared {
-            host: host.to_owned(),
-            routers: Mutex::default(),
-            requests: Mutex::default(),
-        });
+        let shared = Arc::new(Shared { host: host.to_owned(), routers: Mutex::default(), requests: Mutex::default() });
         let mut tasks = JoinSet::new();
         tasks.spawn(check_health(shared.clone()));
         tasks.spawn(send_requests(shared.clone(), interval));
-        let balancer = Self {
-            shared,
-            _tasks: tasks,
-        };
+        let balancer = Self { shared, _tasks: tasks };
         balancer.use_routers(routers);
         balancer
     }
@@ -98,24 +91,14 @@ impl Balancer {
     pub fn use_routers(&self, routers: &[SocketAddr]) {
         let mut known = locked(&self.shared.routers);
         let before = std::mem::take(&mut known.all);
-        let was_out = |address: SocketAddr| {
-            before
-                .iter()
-                .any(|router| router.address == address && !router.is_healthy)
-        };
-        let add = |address: &SocketAddr| Router {
-            address: *address,
-            is_healthy: !was_out(*address),
-        };
+        let was_out = |address: SocketAddr| before.iter().any(|router| router.address == address && !router.is_healthy);
+        let add = |address: &SocketAddr| Router { address: *address, is_healthy: !was_out(*address) };
         known.all = routers.iter().map(add).collect();
     }
 
     /// True if the last check of every router has succeeded.
     pub fn uses_all_routers(&self) -> bool {
-        locked(&self.shared.routers)
-            .all
-            .iter()
-            .all(|router| router.is_healthy)
+        locked(&self.shared.routers).all.iter().all(|router| router.is_healthy)
     }
 
     /// The results since the last call.
@@ -233,14 +216,10 @@ mod tests {
     use super::*;
 
     fn routers(are_healthy: &[bool]) -> Routers {
-        let all = (1..).zip(are_healthy).map(|(port, is_healthy)| Router {
-            address: ([127, 0, 0, 1], port).into(),
-            is_healthy: *is_healthy,
-        });
-        Routers {
-            all: all.collect(),
-            next_index: 0,
-        }
+        let all = (1..)
+            .zip(are_healthy)
+            .map(|(port, is_healthy)| Router { address: ([127, 0, 0, 1], port).into(), is_healthy: *is_healthy });
+        Routers { all: all.collect(), next_index: 0 }
     }
 
     fn ports(found: &[SocketAddr]) -> Vec<u16> {

@@ -103,10 +103,7 @@ impl Cluster {
         }))
         .context("describing the node")?;
         let client = self.node_client()?;
-        eventually("the node is registered", || async {
-            client.register_node(&description).await.ok()
-        })
-        .await
+        eventually("the node is registered", || async { client.register_node(&description).await.ok() }).await
     }
 
     fn node_client(&self) -> Result<Client> {
@@ -125,16 +122,11 @@ impl Cluster {
             node_token: NODE_TOKEN.to_owned(),
             ..pacemaker::Config::standalone(self.data("pacemaker"), self.api)
         };
-        let listener = TcpListener::bind(self.api)
-            .await
-            .context("binding the API")?;
+        let listener = TcpListener::bind(self.api).await.context("binding the API")?;
         let shutdown = CancellationToken::new();
         let ends = shutdown.clone();
-        let task = tokio::spawn(async move {
-            pacemaker::run(config, listener, ends)
-                .await
-                .context("running the pacemaker")
-        });
+        let task =
+            tokio::spawn(async move { pacemaker::run(config, listener, ends).await.context("running the pacemaker") });
         self.pacemaker = Some(Running { shutdown, task });
         Ok(())
     }
@@ -144,31 +136,17 @@ impl Cluster {
     /// # Errors
     /// If its address is taken.
     pub async fn start_heart(&mut self) -> Result<()> {
-        let mut config = heart::Config::new(
-            self.node,
-            self.data("heart"),
-            pm_program()?,
-            self.node_client()?,
-        );
+        let mut config = heart::Config::new(self.node, self.data("heart"), pm_program()?, self.node_client()?);
         config.ports = self.ports.ports();
         config.fence_exclusive = false;
-        config.sandboxes.host_directories = vec![heart::config::HostDirectory {
-            path: shared_directory()?,
-            is_writable: true,
-        }];
-        config.token_hashes = [ADMINISTRATOR_TOKEN, NODE_TOKEN]
-            .map(|token| Digest::of(token.as_bytes()).to_string())
-            .to_vec();
-        let listener = TcpListener::bind(self.heart_api)
-            .await
-            .context("binding the heart's API")?;
+        config.sandboxes.host_directories =
+            vec![heart::config::HostDirectory { path: shared_directory()?, is_writable: true }];
+        config.token_hashes =
+            [ADMINISTRATOR_TOKEN, NODE_TOKEN].map(|token| Digest::of(token.as_bytes()).to_string()).to_vec();
+        let listener = TcpListener::bind(self.heart_api).await.context("binding the heart's API")?;
         let shutdown = CancellationToken::new();
         let ends = shutdown.clone();
-        let task = tokio::spawn(async move {
-            heart::run(config, listener, ends)
-                .await
-                .context("running the heart")
-        });
+        let task = tokio::spawn(async move { heart::run(config, listener, ends).await.context("running the heart") });
         self.heart = Some(Running { shutdown, task });
         Ok(())
     }
@@ -180,19 +158,12 @@ impl Cluster {
     pub async fn start_router(&mut self) -> Result<()> {
         let mut config = router::Config::new(self.node, self.data("router"), self.node_client()?);
         config.listen = self.router;
-        config.token_hashes = [ADMINISTRATOR_TOKEN, NODE_TOKEN]
-            .map(|token| Digest::of(token.as_bytes()).to_string())
-            .to_vec();
-        let listener = TcpListener::bind("127.0.0.1:0")
-            .await
-            .context("binding the router's API")?;
+        config.token_hashes =
+            [ADMINISTRATOR_TOKEN, NODE_TOKEN].map(|token| Digest::of(token.as_bytes()).to_string()).to_vec();
+        let listener = TcpListener::bind("127.0.0.1:0").await.context("binding the router's API")?;
         let shutdown = CancellationToken::new();
         let ends = shutdown.clone();
-        let task = tokio::spawn(async move {
-            router::run(config, listener, ends)
-                .await
-                .context("running the router")
-        });
+        let task = tokio::spawn(async move { router::run(config, listener, ends).await.context("running the router") });
         self.router_role = Some(Running { shutdown, task });
         Ok(())
     }
@@ -269,10 +240,7 @@ async fn stop(role: Option<Running>) -> Result<()> {
 impl Drop for Cluster {
     /// Stops the applications, which outlive their heart.
     fn drop(&mut self) {
-        for role in [&self.heart, &self.router_role, &self.pacemaker]
-            .into_iter()
-            .flatten()
-        {
+        for role in [&self.heart, &self.router_role, &self.pacemaker].into_iter().flatten() {
             role.shutdown.cancel();
             role.task.abort();
         }

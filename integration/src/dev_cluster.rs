@@ -41,25 +41,16 @@ impl DevCluster {
             .env("PM_PROGRAM", pm_program()?)
             .env("PM_CLUSTER_DIR", directory.path().join("cluster"))
             .env("PM_CLUSTER_PORT", first.to_string())
-            .env(
-                "PM_CLUSTER_ROUTER_PORT",
-                (first + ROUTER_OFFSET).to_string(),
-            )
+            .env("PM_CLUSTER_ROUTER_PORT", (first + ROUTER_OFFSET).to_string())
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)
             .spawn()
             .context("starting the script")?;
-        let cluster = Self {
-            directory,
-            ports,
-            child,
-        };
-        eventually("the cluster runs", async || {
-            cluster.output().contains("The cluster runs").then_some(())
-        })
-        .await
-        .with_context(|| cluster.output())?;
+        let cluster = Self { directory, ports, child };
+        eventually("the cluster runs", async || cluster.output().contains("The cluster runs").then_some(()))
+            .await
+            .with_context(|| cluster.output())?;
         Ok(cluster)
     }
 
@@ -75,11 +66,7 @@ impl DevCluster {
 
     /// The address of a router; the first has the number 1.
     pub fn router(&self, number: u16) -> SocketAddr {
-        (
-            Ipv4Addr::LOCALHOST,
-            self.ports.ports().start() + ROUTER_OFFSET + number - 1,
-        )
-            .into()
+        (Ipv4Addr::LOCALHOST, self.ports.ports().start() + ROUTER_OFFSET + number - 1).into()
     }
 
     /// Runs a `pm` command as the administrator.

@@ -67,11 +67,7 @@ impl DevProcess {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_isolated() -> Result<Self> {
-        Self::start_with(DevOptions {
-            isolated: true,
-            ..DevOptions::default()
-        })
-        .await
+        Self::start_with(DevOptions { isolated: true, ..DevOptions::default() }).await
     }
 
     /// Like [`start`](Self::start), with options.
@@ -84,10 +80,7 @@ impl DevProcess {
         process.ready().await?;
         let isolates = process.options.isolated && ISOLATION.iter().all(Need::is_met);
         if isolates || std::env::var_os("PM_TEST_ISOLATED").is_some() {
-            process
-                .pm(&["cluster", "isolate", "--yes"])
-                .await?
-                .success()?;
+            process.pm(&["cluster", "isolate", "--yes"]).await?.success()?;
         }
         Ok(process)
     }
@@ -115,10 +108,7 @@ impl DevProcess {
     fn new(options: DevOptions) -> Result<Self> {
         Ok(Self {
             directory: Some(
-                tempfile::Builder::new()
-                    .prefix("pm-test-dev-")
-                    .tempdir()
-                    .context("making a directory for pm dev")?,
+                tempfile::Builder::new().prefix("pm-test-dev-").tempdir().context("making a directory for pm dev")?,
             ),
             options,
             ports: PortRange::take()?,
@@ -147,24 +137,16 @@ impl DevProcess {
             .context("making a directory for applications")?;
         let host_directories = shared.map(|path| path.display().to_string()).join(",");
         let port = |url: Option<&str>| {
-            url.and_then(|url| url.rsplit_once(':')).map_or_else(
-                || reserved_address().port().to_string(),
-                |(_, port)| port.to_owned(),
-            )
+            url.and_then(|url| url.rsplit_once(':'))
+                .map_or_else(|| reserved_address().port().to_string(), |(_, port)| port.to_owned())
         };
         let addresses = self.addresses.as_ref();
         command
             .arg("dev")
             .arg("--data-dir")
             .arg(self.data())
-            .args([
-                "--api-port",
-                &port(addresses.map(|addresses| &*addresses.api)),
-            ])
-            .args([
-                "--router-port",
-                &port(addresses.map(|addresses| &*addresses.router)),
-            ])
+            .args(["--api-port", &port(addresses.map(|addresses| &*addresses.api))])
+            .args(["--router-port", &port(addresses.map(|addresses| &*addresses.router))])
             .args(["--instance-ports", &self.instance_ports()])
             .env("XDG_CONFIG_HOME", self.config_home())
             .env("PM_HOST_DIRECTORIES", host_directories)
@@ -203,10 +185,7 @@ impl DevProcess {
 
     fn instance_ports(&self) -> String {
         let ports = self.ports.ports();
-        let last = self
-            .options
-            .instance_ports
-            .map_or_else(|| *ports.end(), |count| ports.start() + count - 1);
+        let last = self.options.instance_ports.map_or_else(|| *ports.end(), |count| ports.start() + count - 1);
         format!("{}-{last}", ports.start())
     }
 
@@ -300,17 +279,12 @@ impl DevProcess {
     /// # Errors
     /// If it is not running.
     pub fn pid(&self) -> Result<u32> {
-        self.child
-            .as_ref()
-            .and_then(Child::id)
-            .context("pm dev runs")
+        self.child.as_ref().and_then(Child::id).context("pm dev runs")
     }
 
     /// The directory with the test's files.
     pub fn directory(&self) -> &Path {
-        self.directory
-            .as_ref()
-            .map_or_else(|| Path::new("."), TempDir::path)
+        self.directory.as_ref().map_or_else(|| Path::new("."), TempDir::path)
     }
 
     /// The data directory of the cluster.
@@ -328,10 +302,7 @@ impl DevProcess {
     /// # Errors
     /// Before the cluster has served for the first time.
     pub fn api(&self) -> Result<&str> {
-        self.addresses
-            .as_ref()
-            .map(|addresses| addresses.api.as_str())
-            .context("pm dev has served")
+        self.addresses.as_ref().map(|addresses| addresses.api.as_str()).context("pm dev has served")
     }
 
     /// The router's address.
@@ -340,11 +311,7 @@ impl DevProcess {
     /// Before the cluster has served for the first time.
     pub fn router(&self) -> Result<SocketAddr> {
         let addresses = self.addresses.as_ref().context("pm dev has served")?;
-        addresses
-            .router
-            .trim_start_matches("http://")
-            .parse()
-            .context("reading the router's address")
+        addresses.router.trim_start_matches("http://").parse().context("reading the router's address")
     }
 
     /// The router's HTTPS address.
@@ -353,14 +320,8 @@ impl DevProcess {
     /// If it does not serve HTTPS.
     pub fn https(&self) -> Result<SocketAddr> {
         let addresses = self.addresses.as_ref().context("pm dev has served")?;
-        let https = addresses
-            .https
-            .as_ref()
-            .context("the router speaks https")?;
-        https
-            .trim_start_matches("https://")
-            .parse()
-            .context("reading the router's address for https")
+        let https = addresses.https.as_ref().context("the router speaks https")?;
+        https.trim_start_matches("https://").parse().context("reading the router's address for https")
     }
 
     /// Runs a `pm` command as the user who started the cluster.
@@ -382,8 +343,7 @@ impl DevProcess {
         }
         let text = fs::read(self.data().join("secrets.json")).context("reading the secrets")?;
         let secrets: Secrets = serde_json::from_slice(&text).context("reading the secrets")?;
-        Client::new(&[self.api()?.to_owned()], &secrets.administrator_token)
-            .context("making a client")
+        Client::new(&[self.api()?.to_owned()], &secrets.administrator_token).context("making a client")
     }
 
     /// Sends a request through the router on a new connection.
@@ -475,17 +435,10 @@ impl Drop for DevProcess {
     }
 }
 
-#[expect(
-    clippy::print_stderr,
-    reason = "a failed test says what the cluster said and where the rest is"
-)]
+#[expect(clippy::print_stderr, reason = "a failed test says what the cluster said and where the rest is")]
 fn show(directory: &Path) {
     let log = fs::read_to_string(directory.join("data/pm.log")).unwrap_or_default();
     let lines: Vec<&str> = log.lines().collect();
     let tail = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
-    eprintln!(
-        "--- the end of pm.log\n{}\n--- everything is kept in {}",
-        tail.join("\n"),
-        directory.display()
-    );
+    eprintln!("--- the end of pm.log\n{}\n--- everything is kept in {}", tail.join("\n"), directory.display());
 }

@@ -43,22 +43,12 @@ pub struct HistoryOptions {
 impl HistoryOptions {
     /// A few concurrent writes, for half a minute, and then whenever a test waits for more.
     pub fn steady(name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            writers: 8,
-            delay: Duration::from_millis(400),
-            max_writes: MAX_WRITES,
-        }
+        Self { name: name.to_owned(), writers: 8, delay: Duration::from_millis(400), max_writes: MAX_WRITES }
     }
 
     /// This many writes, fifty at a time, as fast as they are acknowledged.
     pub fn burst(name: &str, max_writes: usize) -> Self {
-        Self {
-            name: name.to_owned(),
-            writers: 50,
-            delay: Duration::ZERO,
-            max_writes,
-        }
+        Self { name: name.to_owned(), writers: 50, delay: Duration::ZERO, max_writes }
     }
 
     fn stub(&self, number: usize) -> String {
@@ -113,11 +103,7 @@ impl History {
             acknowledged: Vec::new(),
             contradictions: Vec::new(),
         };
-        let shared = Arc::new(Shared {
-            record: Mutex::new(record),
-            options: writing.clone(),
-            stop: stop.clone(),
-        });
+        let shared = Arc::new(Shared { record: Mutex::new(record), options: writing.clone(), stop: stop.clone() });
         let mut tasks = JoinSet::new();
         for writer in 0..writing.writers {
             let mut clients = clients.to_vec();
@@ -125,11 +111,7 @@ impl History {
             clients.rotate_left(writer % count);
             tasks.spawn(write_loop(clients, shared.clone()));
         }
-        Self {
-            shared,
-            writers: tasks,
-            stop,
-        }
+        Self { shared, writers: tasks, stop }
     }
 
     /// The number of acknowledged writes.
@@ -146,18 +128,15 @@ impl History {
         self.shared.allow(more);
         eventually("writes are acknowledged", || async {
             let record = self.shared.record();
-            let found = record
-                .acknowledged
-                .iter()
-                .filter(|write| write.started >= from);
+            let found = record.acknowledged.iter().filter(|write| write.started >= from);
             if found.count() >= more {
                 return Some(Ok(()));
             }
             if let Some(contradiction) = record.contradictions.first() {
                 return Some(Err(anyhow!("a write was refused: {contradiction}")));
             }
-            let is_done = record.attempted >= record.options.max_writes
-                && record.acknowledged.len() == record.attempted;
+            let is_done =
+                record.attempted >= record.options.max_writes && record.acknowledged.len() == record.attempted;
             is_done.then(|| Err(anyhow!("all {} writes are done", record.attempted)))
         })
         .await?
@@ -170,11 +149,9 @@ impl History {
     pub async fn wait_done(&self) -> Result<()> {
         let max_writes = self.shared.options.max_writes;
         self.shared.allow(max_writes);
-        eventually("all writes are acknowledged", || async {
-            (self.acknowledged() >= max_writes).then_some(())
-        })
-        .await
-        .with_context(|| format!("{} of {max_writes} are", self.acknowledged()))
+        eventually("all writes are acknowledged", || async { (self.acknowledged() >= max_writes).then_some(()) })
+            .await
+            .with_context(|| format!("{} of {max_writes} are", self.acknowledged()))
     }
 
     /// Stops the writers, and drops writes in progress.
@@ -213,8 +190,7 @@ impl Shared {
 
 async fn write_loop(clients: Vec<Client>, shared: Arc<Shared>) {
     let writing = async {
-        let mut interval =
-            tokio::time::interval(shared.options.delay.max(Duration::from_millis(1)));
+        let mut interval = tokio::time::interval(shared.options.delay.max(Duration::from_millis(1)));
         while shared.has_writes_left() {
             let Some(number) = shared.next_number() else {
                 interval.tick().await;
@@ -226,11 +202,7 @@ async fn write_loop(clients: Vec<Client>, shared: Arc<Shared>) {
                 record.contradictions.push(format!("{contradiction:#}"));
                 continue;
             }
-            shared.record().acknowledged.push(AcknowledgedWrite {
-                number,
-                started,
-                ended: Instant::now(),
-            });
+            shared.record().acknowledged.push(AcknowledgedWrite { number, started, ended: Instant::now() });
             interval.tick().await;
         }
     };
@@ -305,45 +277,25 @@ impl Record {
     /// When something acknowledged is missing or there twice, when something is there that nobody
     /// wrote, or when a pacemaker said "no" to a write.
     pub async fn check(&self, pacemakers: &[Client]) -> Result<()> {
-        ensure!(
-            self.contradictions.is_empty(),
-            "writes were refused: {:#?}",
-            self.contradictions
-        );
+        ensure!(self.contradictions.is_empty(), "writes were refused: {:#?}", self.contradictions);
         for pacemaker in pacemakers {
-            let found = eventually("the workspaces are read", || async {
-                pacemaker.workspaces().await.ok()
-            })
-            .await?;
+            let found = eventually("the workspaces are read", || async { pacemaker.workspaces().await.ok() }).await?;
             let found: Vec<String> = found
                 .iter()
                 .map(|workspace| workspace.stub.to_string())
                 .filter(|stub| stub.starts_with(&format!("{}-", self.options.name)))
                 .collect();
             let unique: BTreeSet<&str> = found.iter().map(String::as_str).collect();
-            ensure!(
-                unique.len() == found.len(),
-                "a write is there twice: {found:?}"
-            );
+            ensure!(unique.len() == found.len(), "a write is there twice: {found:?}");
             let lost: Vec<String> = self
                 .acknowledged
                 .iter()
                 .map(|write| self.options.stub(write.number))
                 .filter(|name| !unique.contains(name.as_str()))
                 .collect();
-            ensure!(
-                lost.is_empty(),
-                "{} of {} acknowledged writes are lost: {lost:?}",
-                lost.len(),
-                self.count()
-            );
-            let written: BTreeSet<String> = (0..self.attempted)
-                .map(|number| self.options.stub(number))
-                .collect();
-            let invented: Vec<&&str> = unique
-                .iter()
-                .filter(|name| !written.contains(**name))
-                .collect();
+            ensure!(lost.is_empty(), "{} of {} acknowledged writes are lost: {lost:?}", lost.len(), self.count());
+            let written: BTreeSet<String> = (0..self.attempted).map(|number| self.options.stub(number)).collect();
+            let invented: Vec<&&str> = unique.iter().filter(|name| !written.contains(**name)).collect();
             ensure!(invented.is_empty(), "nobody wrote {invented:?}");
         }
         Ok(())

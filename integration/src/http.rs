@@ -26,10 +26,7 @@ pub struct HttpResponse {
 impl HttpResponse {
     /// The first header with this name, which must be in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers
-            .iter()
-            .find(|(found, _)| found == name)
-            .map(|(_, value)| value.as_str())
+        self.headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
     }
 
     /// The body as text.
@@ -52,14 +49,9 @@ impl Connection {
     /// # Errors
     /// If the connection is refused.
     pub async fn open(address: SocketAddr) -> Result<Self> {
-        let stream = TcpStream::connect(address)
-            .await
-            .with_context(|| format!("connecting to {address}"))?;
+        let stream = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true).context("setting TCP_NODELAY")?;
-        Ok(Self {
-            stream,
-            buffer: Vec::with_capacity(READ_BYTES),
-        })
+        Ok(Self { stream, buffer: Vec::with_capacity(READ_BYTES) })
     }
 
     /// Sends a GET, and reads the whole answer.
@@ -69,8 +61,7 @@ impl Connection {
     pub async fn get(&mut self, host: &str, path: &str) -> Result<HttpResponse> {
         // The router's cache of static files would hide a dead instance.
         let headers = format!("host: {host}\r\ncache-control: no-cache");
-        self.send(&format!("GET {path} HTTP/1.1\r\n{headers}\r\n\r\n"))
-            .await
+        self.send(&format!("GET {path} HTTP/1.1\r\n{headers}\r\n\r\n")).await
     }
 
     /// Sends a complete request as text, and reads the whole answer.
@@ -78,17 +69,9 @@ impl Connection {
     /// # Errors
     /// As [`get`](Self::get).
     pub async fn send(&mut self, request: &str) -> Result<HttpResponse> {
-        self.stream
-            .write_all(request.as_bytes())
-            .await
-            .context("sending the request")?;
+        self.stream.write_all(request.as_bytes()).await.context("sending the request")?;
         let (status, headers) = self.read_head().await?;
-        let header = |name: &str| {
-            headers
-                .iter()
-                .find(|(found, _)| found == name)
-                .map(|(_, value)| value.as_str())
-        };
+        let header = |name: &str| headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str());
         let body = if header("transfer-encoding").is_some_and(|coding| coding == "chunked") {
             self.read_chunks().await?
         } else {
@@ -96,11 +79,7 @@ impl Connection {
             let length: usize = length.context("reading the content length")?;
             self.read_bytes(length).await?
         };
-        Ok(HttpResponse {
-            status,
-            headers,
-            body,
-        })
+        Ok(HttpResponse { status, headers, body })
     }
 
     async fn read_head(&mut self) -> Result<(u16, Vec<(String, String)>)> {
@@ -158,11 +137,7 @@ impl Connection {
 
     async fn fill(&mut self, what: &str) -> Result<()> {
         self.buffer.reserve(READ_BYTES);
-        let count = self
-            .stream
-            .read_buf(&mut self.buffer)
-            .await
-            .with_context(|| format!("reading {what}"))?;
+        let count = self.stream.read_buf(&mut self.buffer).await.with_context(|| format!("reading {what}"))?;
         if count == 0 {
             bail!("the connection was closed while reading {what}");
         }
@@ -171,7 +146,5 @@ impl Connection {
 }
 
 fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
-    haystack
-        .windows(needle.len())
-        .position(|window| window == needle)
+    haystack.windows(needle.len()).position(|window| window == needle)
 }

@@ -58,19 +58,13 @@ impl Load {
 
     /// The same as fast as it is answered, so that every connection has a request in flight at any moment.
     pub fn start_unpaced(router: SocketAddr, host: &str, connections: usize) -> Self {
-        let shared = Shared {
-            is_unpaced: true,
-            ..Shared::default()
-        };
+        let shared = Shared { is_unpaced: true, ..Shared::default() };
         Self::start_with(shared, router, host, connections)
     }
 
     /// Like [`start`](Self::start), with a new connection for each request.
     pub fn start_without_keep_alive(router: SocketAddr, host: &str) -> Self {
-        let shared = Shared {
-            reconnects: true,
-            ..Shared::default()
-        };
+        let shared = Shared { reconnects: true, ..Shared::default() };
         Self::start_with(shared, router, host, 1)
     }
 
@@ -83,10 +77,7 @@ impl Load {
             pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
             tasks.spawn(run_client(router, host.to_owned(), shared.clone(), pace));
         }
-        Self {
-            shared,
-            connections: tasks,
-        }
+        Self { shared, connections: tasks }
     }
 
     /// The number of answered requests.
@@ -100,21 +91,14 @@ impl Load {
     /// If that takes too long.
     pub async fn wait_for(&self, more: u64) -> Result<()> {
         let target = self.answered() + more;
-        eventually("the load is answered", || async {
-            (self.answered() >= target).then_some(())
-        })
-        .await
+        eventually("the load is answered", || async { (self.answered() >= target).then_some(()) }).await
     }
 
     /// Finishes the requests in progress, and returns the results.
     pub async fn stop(mut self) -> Tally {
         self.shared.stop.cancel();
         while self.connections.join_next().await.is_some() {}
-        let mut tally = self
-            .shared
-            .tally
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut tally = self.shared.tally.lock().unwrap_or_else(PoisonError::into_inner);
         tally.answered = self.answered();
         std::mem::take(&mut *tally)
     }

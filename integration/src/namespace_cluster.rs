@@ -42,12 +42,7 @@ const HTTPS_PORT: u16 = 4254;
 const LOG_LINES_SHOWN: usize = 25;
 
 /// Messages that openraft repeats while a peer is unreachable.
-const NOISE: [&str; 4] = [
-    "HeartbeatWorker",
-    "ReplicationCore",
-    "update progress error",
-    "requesting pre-vote",
-];
+const NOISE: [&str; 4] = ["HeartbeatWorker", "ReplicationCore", "update progress error", "requesting pre-vote"];
 
 /// A cluster of machines with agents.
 #[derive(Debug)]
@@ -140,9 +135,7 @@ impl NamespaceCluster {
             has_passed: false,
             hardware,
         };
-        let first_token = cluster
-            .bootstrap(roles.first().context("a cluster has a machine")?)
-            .await?;
+        let first_token = cluster.bootstrap(roles.first().context("a cluster has a machine")?).await?;
         let mut token = Some(first_token);
         for (machine, roles) in (1_u8..).zip(roles).skip(1) {
             let token = match token.take().filter(|_| *roles == ALL_ROLES) {
@@ -161,17 +154,13 @@ impl NamespaceCluster {
         self.machines.insert(1, machine);
         let output = self.initialise(1, "config").await?;
         self.administrator_token = output.administrator_token;
-        self.authority = std::fs::read_to_string(self.data(1).join("tls/ca.pem"))
-            .context("reading the authority's certificate")?;
+        self.authority =
+            std::fs::read_to_string(self.data(1).join("tls/ca.pem")).context("reading the authority's certificate")?;
         self.hardware.install(self.machine_mut(1)?)?;
         self.start_agent(1)?;
         let client = self.client_of(1)?;
         let view = eventually("the founder leads", || async {
-            client
-                .cluster()
-                .await
-                .ok()
-                .filter(|view| view.leader.is_some())
+            client.cluster().await.ok().filter(|view| view.leader.is_some())
         })
         .await?;
         self.hostname = view.hostname;
@@ -183,27 +172,15 @@ impl NamespaceCluster {
     /// # Errors
     /// When `pm` refuses.
     pub async fn bootstrap_another(&self, machine: u8) -> Result<()> {
-        self.initialise(machine, "config-of-another")
-            .await
-            .map(drop)
+        self.initialise(machine, "config-of-another").await.map(drop)
     }
 
     async fn initialise(&self, machine: u8, config: &str) -> Result<InitOutput> {
         let (data, api) = (self.data(machine), self.api(machine).to_string());
         let data = data.to_str().context("the directory's name is UTF-8")?;
         let name = machine::name(machine);
-        let arguments = [
-            "cluster",
-            "init",
-            "--data-dir",
-            data,
-            "--advertise",
-            &api,
-            "--name",
-            &name,
-            "--format",
-            "json",
-        ];
+        let arguments =
+            ["cluster", "init", "--data-dir", data, "--advertise", &api, "--name", &name, "--format", "json"];
         let config = self.directory().join(config);
         PmOutput::of(&config, &arguments).await?.success()?.json()
     }
@@ -214,9 +191,7 @@ impl NamespaceCluster {
     /// When the cluster refuses.
     pub async fn make_token(&self, roles: &str) -> Result<String> {
         let output: TokenOutput = self
-            .pm(&[
-                "cluster", "token", "--roles", roles, "--ttl", "1h", "--format", "json",
-            ])
+            .pm(&["cluster", "token", "--roles", roles, "--ttl", "1h", "--format", "json"])
             .await?
             .success()?
             .json()?;
@@ -262,9 +237,7 @@ impl NamespaceCluster {
 
     /// The directory with the test's files.
     pub fn directory(&self) -> &Path {
-        self.directory
-            .as_ref()
-            .map_or_else(|| Path::new("."), TempDir::path)
+        self.directory.as_ref().map_or_else(|| Path::new("."), TempDir::path)
     }
 
     /// A directory that is visible to the applications on all machines, and writable for them.
@@ -291,12 +264,7 @@ impl NamespaceCluster {
 
     /// The numbers of the machines with this role.
     pub fn with_role(&self, role: &str) -> Vec<u8> {
-        let has_role = |machine: &&u8| {
-            self.machines[*machine]
-                .roles()
-                .split(',')
-                .any(|has| has == role)
-        };
+        let has_role = |machine: &&u8| self.machines[*machine].roles().split(',').any(|has| has == role);
         self.machines.keys().filter(has_role).copied().collect()
     }
 
@@ -340,12 +308,8 @@ impl NamespaceCluster {
     }
 
     fn client_of_all(&self, machines: &[u8]) -> Result<Client> {
-        let endpoints: Vec<String> = machines
-            .iter()
-            .map(|machine| format!("https://{}", self.api(*machine)))
-            .collect();
-        Client::with_authority(&endpoints, &self.administrator_token, &self.authority)
-            .context("making a client")
+        let endpoints: Vec<String> = machines.iter().map(|machine| format!("https://{}", self.api(*machine))).collect();
+        Client::with_authority(&endpoints, &self.administrator_token, &self.authority).context("making a client")
     }
 
     /// The hostname that an application's type `web` has in workspace `default`.
@@ -398,11 +362,8 @@ impl NamespaceCluster {
     /// When it takes too long.
     pub async fn wait_nodes_active(&mut self) -> Result<()> {
         let client = self.client()?;
-        let wanted: BTreeMap<String, u8> = self
-            .machines
-            .iter()
-            .map(|(number, machine)| (machine.name(), *number))
-            .collect();
+        let wanted: BTreeMap<String, u8> =
+            self.machines.iter().map(|(number, machine)| (machine.name(), *number)).collect();
         self.nodes = eventually("every machine is an active node", || async {
             let nodes = client.nodes().await.ok()?;
             let found: BTreeMap<u8, NodeId> = nodes
@@ -440,10 +401,7 @@ impl NamespaceCluster {
     /// # Errors
     /// Before it has taken part.
     pub fn node(&self, machine: u8) -> Result<NodeId> {
-        self.nodes
-            .get(&machine)
-            .copied()
-            .with_context(|| format!("machine {machine} is a node"))
+        self.nodes.get(&machine).copied().with_context(|| format!("machine {machine} is a node"))
     }
 
     /// The machine of a node.
@@ -459,9 +417,7 @@ impl NamespaceCluster {
     }
 
     fn machine_mut(&mut self, machine: u8) -> Result<&mut Machine> {
-        self.machines
-            .get_mut(&machine)
-            .with_context(|| format!("there is a machine {machine}"))
+        self.machines.get_mut(&machine).with_context(|| format!("there is a machine {machine}"))
     }
 }
 
@@ -473,10 +429,7 @@ impl Drop for NamespaceCluster {
             self.keep_logs();
         }
         if let Err(error) = self.network.cut_power(&machines) {
-            tracing::warn!(
-                error = format!("{error:#}"),
-                "processes may be left running"
-            );
+            tracing::warn!(error = format!("{error:#}"), "processes may be left running");
         }
         if !self.has_passed
             && let Some(directory) = self.directory.take()
@@ -486,20 +439,14 @@ impl Drop for NamespaceCluster {
     }
 }
 
-#[expect(
-    clippy::print_stderr,
-    reason = "a failed test says what the agents said and where the rest is"
-)]
+#[expect(clippy::print_stderr, reason = "a failed test says what the agents said and where the rest is")]
 fn show(directory: &Path, machines: &[u8]) {
     for machine in machines {
         let log = std::fs::read_to_string(machine::log(directory, *machine)).unwrap_or_default();
         let is_relevant = |line: &&str| !NOISE.iter().any(|noise| line.contains(noise));
         let lines: Vec<&str> = log.lines().filter(is_relevant).collect();
         let tail = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
-        eprintln!(
-            "--- the end of machine {machine}'s log\n{}",
-            tail.join("\n")
-        );
+        eprintln!("--- the end of machine {machine}'s log\n{}", tail.join("\n"));
     }
     eprintln!("--- everything is kept in {}", directory.display());
 }

@@ -84,18 +84,10 @@ impl Network {
     /// When a tool is missing or refuses.
     pub fn build(machines: u8) -> Result<Self> {
         require(&[need::ROOT, need::IPROUTE, need::NFTABLES]);
-        ensure!(
-            (1..=MACHINES_MAX).contains(&machines),
-            "{machines} machines"
-        );
+        ensure!((1..=MACHINES_MAX).contains(&machines), "{machines} machines");
         leftovers::remove()?;
         let (number, lock) = reserve_number()?;
-        let network = Self {
-            number,
-            machines,
-            moved: BTreeMap::new(),
-            _lock: lock,
-        };
+        let network = Self { number, machines, moved: BTreeMap::new(), _lock: lock };
         network.create_links()?;
         Ok(network)
     }
@@ -103,9 +95,7 @@ impl Network {
     fn create_links(&self) -> Result<()> {
         let (number, switch) = (self.number, self.switch());
         let mut lines = vec![format!("netns add {switch}")];
-        lines.extend(
-            (1..=self.machines).map(|machine| format!("netns add {PREFIX}{number}-{machine}")),
-        );
+        lines.extend((1..=self.machines).map(|machine| format!("netns add {PREFIX}{number}-{machine}")));
         lines.extend([
             format!("link add {PREFIX}{number} type veth peer name test netns {switch}"),
             format!("addr add 198.18.{number}.{OBSERVER}/24 dev {PREFIX}{number}"),
@@ -119,9 +109,7 @@ impl Network {
         ];
         for machine in 1..=self.machines {
             let namespace = self.namespace(machine);
-            lines.push(format!(
-                "link add port{machine} type veth peer name {CABLE} netns {namespace}"
-            ));
+            lines.push(format!("link add port{machine} type veth peer name {CABLE} netns {namespace}"));
             lines.push(format!("link set port{machine} master switch up"));
         }
         ip_batch(Some(&switch), &lines)?;
@@ -160,10 +148,7 @@ impl Network {
         let before = self.address(machine);
         self.moved.insert(machine, last);
         let after = self.address(machine);
-        let lines = [
-            format!("addr del {before}/24 dev {CABLE}"),
-            format!("addr add {after}/24 dev {CABLE}"),
-        ];
+        let lines = [format!("addr del {before}/24 dev {CABLE}"), format!("addr add {after}/24 dev {CABLE}")];
         ip_batch(Some(&self.namespace(machine)), &lines)
     }
 
@@ -186,10 +171,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn unplug(&self, machine: u8) -> Result<()> {
-        ip_batch(
-            Some(&self.switch()),
-            &[format!("link set port{machine} down")],
-        )
+        ip_batch(Some(&self.switch()), &[format!("link set port{machine} down")])
     }
 
     /// Puts the machine's cable back.
@@ -197,10 +179,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn plug(&self, machine: u8) -> Result<()> {
-        ip_batch(
-            Some(&self.switch()),
-            &[format!("link set port{machine} up")],
-        )
+        ip_batch(Some(&self.switch()), &[format!("link set port{machine} up")])
     }
 
     /// Drops all packets between the machine and the others.
@@ -217,10 +196,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn drop_inbound(&self, machine: u8) -> Result<()> {
-        let rule = format!(
-            "add rule inet faults hears iifname {CABLE} ip saddr != {} drop",
-            self.observer()
-        );
+        let rule = format!("add rule inet faults hears iifname {CABLE} ip saddr != {} drop", self.observer());
         nft(&self.namespace(machine), &rule)
     }
 
@@ -229,10 +205,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn mute(&self, machine: u8) -> Result<()> {
-        let rule = format!(
-            "add rule inet faults says oifname {CABLE} ip daddr != {} drop",
-            self.observer()
-        );
+        let rule = format!("add rule inet faults says oifname {CABLE} ip daddr != {} drop", self.observer());
         nft(&self.namespace(machine), &rule)
     }
 
@@ -241,8 +214,7 @@ impl Network {
     /// # Errors
     /// If the tool fails.
     pub fn block_instances(&self, machine: u8) -> Result<()> {
-        let rule =
-            format!("add rule inet faults hears iifname {CABLE} tcp dport {INSTANCE_PORTS} drop");
+        let rule = format!("add rule inet faults hears iifname {CABLE} tcp dport {INSTANCE_PORTS} drop");
         nft(&self.namespace(machine), &rule)
     }
 
@@ -252,9 +224,7 @@ impl Network {
     /// If the tool fails.
     pub fn block_api(&self, machine: u8) -> Result<()> {
         let observer = self.observer();
-        let rule = format!(
-            "add rule inet faults hears iifname {CABLE} ip saddr != {observer} tcp dport 4250 drop"
-        );
+        let rule = format!("add rule inet faults hears iifname {CABLE} ip saddr != {observer} tcp dport 4250 drop");
         nft(&self.namespace(machine), &rule)
     }
 
@@ -276,10 +246,7 @@ impl Network {
     /// If the tool fails.
     pub fn part(&self, one: u8, other: u8) -> Result<()> {
         for (local, remote) in [(one, other), (other, one)] {
-            let rule = format!(
-                "add rule inet faults hears ip saddr {} drop",
-                self.address(remote)
-            );
+            let rule = format!("add rule inet faults hears ip saddr {} drop", self.address(remote));
             nft(&self.namespace(local), &rule)?;
         }
         Ok(())
@@ -327,8 +294,8 @@ impl Network {
         run(
             "tc",
             &[
-                "-n", &switch, "qdisc", "replace", "dev", &port, "root", "tbf", "rate", rate,
-                "burst", "16kb", "latency", "400ms",
+                "-n", &switch, "qdisc", "replace", "dev", &port, "root", "tbf", "rate", rate, "burst", "16kb",
+                "latency", "400ms",
             ],
         )
     }
@@ -347,13 +314,7 @@ impl Network {
     ///
     /// The boot ID is read from the file `boot_id` at the start. The command's process is the program itself, so a
     /// signal reaches only it. A disk is mounted for the program and its child processes.
-    pub fn command(
-        &self,
-        machine: u8,
-        boot_id: &Path,
-        disk: Option<&Disk>,
-        program: &Path,
-    ) -> Command {
+    pub fn command(&self, machine: u8, boot_id: &Path, disk: Option<&Disk>, program: &Path) -> Command {
         let nothing = Path::new("");
         let (image, directory) = disk.map_or((nothing, nothing), Disk::mount);
         // This mount identifies a process of the machine that has entered a network of its own.
@@ -380,10 +341,7 @@ impl Network {
     /// # Errors
     /// If one of them does not exit.
     pub fn cut_power(&self, machines: &[u8]) -> Result<()> {
-        let namespaces: Vec<String> = machines
-            .iter()
-            .map(|machine| self.namespace(*machine))
-            .collect();
+        let namespaces: Vec<String> = machines.iter().map(|machine| self.namespace(*machine)).collect();
         processes::end_all(&namespaces)
     }
 }
@@ -419,7 +377,5 @@ fn lock(number: u8) -> Result<Option<File>> {
         .truncate(false)
         .open(PathBuf::from(LOCKS).join(number.to_string()))
         .context("opening a network lock")?;
-    Ok(flock(&file, FlockOperation::NonBlockingLockExclusive)
-        .is_ok()
-        .then_some(file))
+    Ok(flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok().then_some(file))
 }

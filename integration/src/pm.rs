@@ -16,11 +16,8 @@ use crate::waiting::default_timeout;
 /// When it has not been built.
 pub fn pm_program() -> Result<PathBuf> {
     let test = std::env::current_exe().context("finding the test executable")?;
-    let program = test
-        .parent()
-        .and_then(Path::parent)
-        .context("the test executable is in target/<profile>/deps")?
-        .join("pm");
+    let program =
+        test.parent().and_then(Path::parent).context("the test executable is in target/<profile>/deps")?.join("pm");
     ensure!(
         program.is_file(),
         "{} does not exist: build it first with `cargo build` (scripts/test does)",
@@ -99,11 +96,7 @@ impl PmOutput {
     ///
     /// # Errors
     /// As [`of`](Self::of).
-    pub async fn run_program(
-        program: &Path,
-        config_home: &Path,
-        arguments: &[&str],
-    ) -> Result<Self> {
+    pub async fn run_program(program: &Path, config_home: &Path, arguments: &[&str]) -> Result<Self> {
         Self::run(&mut Command::new(program), config_home, arguments).await
     }
 
@@ -111,17 +104,8 @@ impl PmOutput {
     ///
     /// # Errors
     /// As [`of`](Self::of).
-    pub async fn in_directory(
-        directory: &Path,
-        config_home: &Path,
-        arguments: &[&str],
-    ) -> Result<Self> {
-        Self::run(
-            Command::new(pm_program()?).current_dir(directory),
-            config_home,
-            arguments,
-        )
-        .await
+    pub async fn in_directory(directory: &Path, config_home: &Path, arguments: &[&str]) -> Result<Self> {
+        Self::run(Command::new(pm_program()?).current_dir(directory), config_home, arguments).await
     }
 
     async fn run(command: &mut Command, config_home: &Path, arguments: &[&str]) -> Result<Self> {
@@ -187,7 +171,6 @@ impl PmOutput {
     /// # Errors
     /// When it is not.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
-        serde_json::from_str(&self.stdout)
-            .with_context(|| format!("reading the JSON result {:?}", self.stdout))
+        serde_json::from_str(&self.stdout).with_context(|| format!("reading the JSON result {:?}", self.stdout))
     }
 }

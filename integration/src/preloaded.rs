@@ -32,10 +32,7 @@ pub(crate) struct FaultLibrary {
 impl FaultLibrary {
     /// Builds the library, without any fault.
     pub(crate) fn build(directory: &Path) -> Result<Self> {
-        let (source, library) = (
-            directory.join("preloaded.c"),
-            directory.join("preloaded.so"),
-        );
+        let (source, library) = (directory.join("preloaded.c"), directory.join("preloaded.so"));
         std::fs::write(&source, SOURCE).context("writing the source of a library")?;
         let built = Command::new("cc")
             .args(["-shared", "-fPIC", "-O1", "-o"])
@@ -54,14 +51,11 @@ impl FaultLibrary {
     /// Sets a fault, even for a running agent.
     pub(crate) fn set(&self, fault: Fault, seconds: i64) -> Result<()> {
         let file = std::fs::File::options().write(true).open(&self.faults);
-        file.and_then(|file| file.write_all_at(&seconds.to_le_bytes(), fault as u64))
-            .context("setting a fault")
+        file.and_then(|file| file.write_all_at(&seconds.to_le_bytes(), fault as u64)).context("setting a fault")
     }
 
     /// Makes a command and its child processes use this library.
     pub(crate) fn show_to(&self, command: &mut Command) {
-        command
-            .env("LD_PRELOAD", &self.library)
-            .env("PM_TEST_FAULTS", &self.faults);
+        command.env("LD_PRELOAD", &self.library).env("PM_TEST_FAULTS", &self.faults);
     }
 }

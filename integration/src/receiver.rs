@@ -117,11 +117,7 @@ impl Receiver {
                 "CREDENTIALS": format!("{user}:{password}"),
             }),
         )?;
-        Ok(Self {
-            application,
-            directory,
-            crons: Vec::new(),
-        })
+        Ok(Self { application, directory, crons: Vec::new() })
     }
 
     /// The application, for deploying it.
@@ -138,19 +134,12 @@ impl Receiver {
     ///
     /// # Errors
     /// If the manifest cannot be written.
-    pub fn cron(
-        &mut self,
-        name: &str,
-        runspec: &str,
-        uri: &str,
-        extra: &Value,
-    ) -> Result<&mut Self> {
+    pub fn cron(&mut self, name: &str, runspec: &str, uri: &str, extra: &Value) -> Result<&mut Self> {
         let mut cron = json!({ "name": name, "runspec": runspec, "uri": uri });
         let keys = cron.as_object_mut().context("a cron is a mapping")?;
         keys.extend(extra.as_object().cloned().unwrap_or_default());
         self.crons.push(cron);
-        self.application
-            .set("/instances/0/crons", Value::Array(self.crons.clone()))?;
+        self.application.set("/instances/0/crons", Value::Array(self.crons.clone()))?;
         Ok(self)
     }
 
@@ -188,8 +177,8 @@ impl Receiver {
         // The last line may be incomplete.
         let complete = text.rfind('\n').map_or("", |end| &text[..end]);
         for line in complete.lines() {
-            let line: Line = serde_json::from_str(line)
-                .with_context(|| format!("reading the receiver's record: {line}"))?;
+            let line: Line =
+                serde_json::from_str(line).with_context(|| format!("reading the receiver's record: {line}"))?;
             record_line(&mut calls, line)?;
         }
         Ok(calls)
@@ -236,11 +225,7 @@ fn record_line(calls: &mut Vec<Call>, line: Line) -> Result<()> {
             started: at,
             status: None,
         }),
-        Line::End {
-            run,
-            attempt,
-            status,
-        } => {
+        Line::End { run, attempt, status } => {
             let call = calls
                 .iter_mut()
                 .rev()

@@ -28,10 +28,7 @@ impl Slot {
         let earliest = now_ms()? + u64::try_from(preparation.as_millis())?;
         let time = Timestamp(earliest.next_multiple_of(MINUTE_MS));
         let seconds_ahead = u8::try_from((time.0 - earliest) / 1000)?;
-        Ok(Self {
-            time,
-            seconds_ahead,
-        })
+        Ok(Self { time, seconds_ahead })
     }
 
     /// The number of seconds by which the cluster's clock must be ahead; less than a minute.
@@ -53,11 +50,7 @@ impl Slot {
     pub fn runspec(self) -> String {
         let minutes = self.time.0 / MINUTE_MS;
         let hours = minutes / MINUTES_PER_HOUR;
-        format!(
-            "{} {} * * *",
-            minutes % MINUTES_PER_HOUR,
-            hours % HOURS_PER_DAY
-        )
+        format!("{} {} * * *", minutes % MINUTES_PER_HOUR, hours % HOURS_PER_DAY)
     }
 
     /// Waits until `lead` before it starts.
@@ -66,9 +59,7 @@ impl Slot {
     /// When that has passed: what a test does before its slot took too long.
     pub async fn wait_before(self, lead: Duration) -> Result<()> {
         let moment = self.real_ms() - u64::try_from(lead.as_millis())?;
-        let remaining = moment
-            .checked_sub(now_ms()?)
-            .context("the test was too slow to be ready for its slot")?;
+        let remaining = moment.checked_sub(now_ms()?).context("the test was too slow to be ready for its slot")?;
         lasts(Duration::from_millis(remaining)).await;
         Ok(())
     }
@@ -86,9 +77,7 @@ impl Slot {
 }
 
 fn now_ms() -> Result<u64> {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .context("the clock stands after 1970")?;
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock stands after 1970")?;
     u64::try_from(since.as_millis()).context("the clock stands before the year 500 million")
 }
 
@@ -99,10 +88,7 @@ mod tests {
     #[test]
     fn expression_names_the_minute() {
         // 2026-11-20T14:05:00Z
-        let slot = Slot {
-            time: Timestamp(1_795_183_500_000),
-            seconds_ahead: 0,
-        };
+        let slot = Slot { time: Timestamp(1_795_183_500_000), seconds_ahead: 0 };
 
         assert_eq!(slot.time.to_string(), "2026-11-20T14:05:00Z");
         assert_eq!(slot.runspec(), "5 14 * * *");

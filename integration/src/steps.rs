@@ -10,10 +10,7 @@ use crate::dev_process::DevProcess;
 /// # Errors
 /// If it does not succeed.
 pub async fn deploy(dev: &DevProcess, application: &TestApp) -> Result<()> {
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()
-        .map(|_| ())
+    dev.pm(&["deploy", application.argument()?]).await?.success().map(|_| ())
 }
 
 /// The application's response at `/`, through the router.
@@ -22,11 +19,6 @@ pub async fn deploy(dev: &DevProcess, application: &TestApp) -> Result<()> {
 /// If it does not succeed.
 pub async fn body(dev: &DevProcess, application: &str) -> Result<String> {
     let answer = dev.get(&DevProcess::host(application), "/").await?;
-    anyhow::ensure!(
-        answer.status == 200,
-        "status {}: {}",
-        answer.status,
-        answer.text()
-    );
+    anyhow::ensure!(answer.status == 200, "status {}: {}", answer.status, answer.text());
     Ok(answer.text())
 }

@@ -16,17 +16,12 @@ const DELAY_MAX: Duration = Duration::from_millis(400);
 
 /// How long tests wait.
 pub fn default_timeout() -> Duration {
-    std::env::var(TIMEOUT_VARIABLE)
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .map_or(DEFAULT_TIMEOUT, Duration::from_secs)
+    std::env::var(TIMEOUT_VARIABLE).ok().and_then(|text| text.parse().ok()).map_or(DEFAULT_TIMEOUT, Duration::from_secs)
 }
 
 /// Waits for a fixed time that is part of the test: the length of a fault, or the pace of a user who retries.
 pub async fn lasts(time: Duration) {
-    tokio::time::timeout(time, std::future::pending::<()>())
-        .await
-        .ok();
+    tokio::time::timeout(time, std::future::pending::<()>()).await.ok();
 }
 
 /// Calls `poll` until it returns something, and returns that.

@@ -23,25 +23,12 @@ pub(crate) struct AwsRequest<'a> {
 
 impl AwsRequest<'_> {
     /// Returns the response's body, which is empty if the server refuses with the expected code.
-    pub(crate) async fn send(
-        self,
-        client: &reqwest::Client,
-        key_id: &str,
-        secret: &Secret,
-    ) -> io::Result<String> {
-        let credential = AwsCredential {
-            key_id: key_id.to_owned(),
-            secret_key: secret.reveal().to_owned(),
-            token: None,
-        };
-        let mut request = Request::builder()
-            .method(self.method.clone())
-            .uri(&self.url);
+    pub(crate) async fn send(self, client: &reqwest::Client, key_id: &str, secret: &Secret) -> io::Result<String> {
+        let credential =
+            AwsCredential { key_id: key_id.to_owned(), secret_key: secret.reveal().to_owned(), token: None };
+        let mut request = Request::builder().method(self.method.clone()).uri(&self.url);
         if self.service == "iam" {
-            request = request.header(
-                http::header::CONTENT_TYPE,
-                "application/x-www-form-urlencoded",
-            );
+            request = request.header(http::header::CONTENT_TYPE, "application/x-www-form-urlencoded");
         }
         let body = HttpRequestBody::from(self.body.clone());
         let mut signed = request.body(body).map_err(io::Error::other)?;
@@ -50,18 +37,11 @@ impl AwsRequest<'_> {
             .map_err(io::Error::other)?;
         let request = || {
             let request = client.request(self.method.clone(), &self.url);
-            request
-                .headers(signed.headers().clone())
-                .body(self.body.clone())
+            request.headers(signed.headers().clone()).body(self.body.clone())
         };
-        let failed =
-            |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
+        let failed = |error: reqwest::Error| io::Error::other(host::error_chain(&error.without_url()));
         // Not all other requests are safe to repeat: IAM would create a second access key.
-        let sent = if self.service == "route53" {
-            node::retry::send(request).await
-        } else {
-            request().send().await
-        };
+        let sent = if self.service == "route53" { node::retry::send(request).await } else { request().send().await };
         let answer = sent.map_err(failed)?;
         let status = answer.status();
         let response_text = answer.text().await.map_err(failed)?;

@@ -84,16 +84,7 @@ pub struct ClusterIdentity {
     pub authority: String,
 }
 
-common::debug_fields!(
-    Config,
-    member,
-    founder,
-    advertise,
-    data_dir,
-    cluster_hostname,
-    routers,
-    settings
-);
+common::debug_fields!(Config, member, founder, advertise, data_dir, cluster_hostname, routers, settings);
 
 /// A value of the configuration that is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -139,42 +130,28 @@ impl Config {
     /// Names the first field that is wrong.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let refuse = |field, rule: String| Err(ConfigError { field, rule });
-        for (field, token) in [
-            ("administrator_token", &self.administrator_token),
-            ("node_token", &self.node_token),
-        ] {
+        for (field, token) in [("administrator_token", &self.administrator_token), ("node_token", &self.node_token)] {
             let allowed = TOKEN_MIN_CHARACTERS..=TOKEN_MAX_CHARACTERS;
             // Characters that a header can contain.
             let is_visible = token.bytes().all(|byte| byte.is_ascii_graphic());
             if !is_visible || !allowed.contains(&token.len()) {
                 return refuse(
                     field,
-                    format!(
-                        "must have {TOKEN_MIN_CHARACTERS} to {TOKEN_MAX_CHARACTERS} visible ASCII characters"
-                    ),
+                    format!("must have {TOKEN_MIN_CHARACTERS} to {TOKEN_MAX_CHARACTERS} visible ASCII characters"),
                 );
             }
         }
         if self.administrator_token == self.node_token {
-            return refuse(
-                "node_token",
-                "must differ from the administrator's".to_owned(),
-            );
+            return refuse("node_token", "must differ from the administrator's".to_owned());
         }
         if self.node_key.is_empty() || self.node_key.len() > NODE_KEY_MAX_CHARACTERS {
-            return refuse(
-                "node_key",
-                format!("must have 1 to {NODE_KEY_MAX_CHARACTERS} characters"),
-            );
+            return refuse("node_key", format!("must have 1 to {NODE_KEY_MAX_CHARACTERS} characters"));
         }
-        let is_hostname =
-            HostPattern::parse(&self.cluster_hostname).is_ok_and(|pattern| !pattern.is_wildcard());
+        let is_hostname = HostPattern::parse(&self.cluster_hostname).is_ok_and(|pattern| !pattern.is_wildcard());
         if !is_hostname || self.cluster_hostname.len() > CLUSTER_HOSTNAME_MAX_BYTES {
             return refuse(
                 "cluster_hostname",
-                format!(
-                    "must be a hostname in lower case with at most {CLUSTER_HOSTNAME_MAX_BYTES} bytes"
-                ),
+                format!("must be a hostname in lower case with at most {CLUSTER_HOSTNAME_MAX_BYTES} bytes"),
             );
         }
         if self.data_dir.as_os_str().is_empty() {
@@ -183,10 +160,8 @@ impl Config {
         if self.member == 0 {
             return refuse("member", "must not be 0".to_owned());
         }
-        let is_address = self
-            .advertise
-            .rsplit_once(':')
-            .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+        let is_address =
+            self.advertise.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
         if !is_address {
             return refuse("advertise", "must have the form `host:port`".to_owned());
         }

@@ -114,20 +114,9 @@ impl Duty for BackupRunner {
         let wanted = state.wanted_backups().into_iter();
         let pending = wanted.map(|due| {
             let (order, service) = (&due.order, due.service.clone());
-            let is_second = matches!(
-                order.kind,
-                OrderKind::Move {
-                    packed: Some(_),
-                    ..
-                }
-            );
+            let is_second = matches!(order.kind, OrderKind::Move { packed: Some(_), .. });
             let key = (due.application, service, order.order, is_second);
-            let pending = PendingOrder {
-                is_half_done: order.is_switching(),
-                due,
-                tries: 0,
-                tried: Vec::new(),
-            };
+            let pending = PendingOrder { is_half_done: order.is_switching(), due, tries: 0, tried: Vec::new() };
             (key, pending)
         });
         pending.collect()
@@ -139,9 +128,7 @@ impl Duty for BackupRunner {
         let has_ended = |state: &State| {
             // If the note about a step of a move took long to commit, that step must not be repeated.
             let order = state.pending_order(due.application, &due.service, due.order.order);
-            order
-                .is_none_or(|order| order.moves() != due.order.moves())
-                .then_some(())
+            order.is_none_or(|order| order.moves() != due.order.moves()).then_some(())
         };
         let outcome = tokio::select! {
         biased;
@@ -184,20 +171,12 @@ impl BackupRunner {
         }
         let stored = outcome.as_ref().ok().and_then(Option::as_ref);
         let is_stored = stored.is_some();
-        let restored_size = stored
-            .and_then(|stored| stored.restored_size)
-            .filter(|_| self.supports(Feature::TemporaryBackups));
-        let reading = stored
-            .and_then(|stored| stored.reading.clone())
-            .filter(|_| self.supports(Feature::DataJobs));
+        let restored_size =
+            stored.and_then(|stored| stored.restored_size).filter(|_| self.supports(Feature::TemporaryBackups));
+        let reading = stored.and_then(|stored| stored.reading.clone()).filter(|_| self.supports(Feature::DataJobs));
         let outcome = outcome.map(|stored| stored.map(|stored| (stored.content, stored.location)));
         let command = RecordBackup::of(due, outcome.map_err(|error| error.to_string()));
-        self.note(Command::RecordBackup(RecordBackup {
-            restored_size,
-            reading,
-            ..command
-        }))
-        .await;
+        self.note(Command::RecordBackup(RecordBackup { restored_size, reading, ..command })).await;
         if has_failed {
             self.abandon_move(due).await;
         } else if is_stored {
@@ -213,19 +192,12 @@ impl BackupRunner {
     /// False while a heart of an earlier release might get a task.
     async fn hearts_support(&self, feature: Feature) -> bool {
         let reports = self.leader.local_reports().await;
-        reports.is_ok_and(|reports| {
-            reports
-                .hearts
-                .values()
-                .all(|heart| heart.report.protocol.supports(feature))
-        })
+        reports.is_ok_and(|reports| reports.hearts.values().all(|heart| heart.report.protocol.supports(feature)))
     }
 
     /// Adds a line to the log of an order's job.
     async fn log(&self, due: &DueBackup, line: &str) {
-        let job = |state: &State| {
-            state.job_of_order(due.application, &due.service, Some(due.order.order))
-        };
+        let job = |state: &State| state.job_of_order(due.application, &due.service, Some(due.order.order));
         if let Some(job) = self.context.read(job) {
             self.logs.add_line(job, &format!("{line}\n")).await;
         }
@@ -233,39 +205,22 @@ impl BackupRunner {
 
     /// Proposes a command without which the work cannot continue.
     async fn propose(&self, command: Command) -> io::Result<()> {
-        let applied = self
-            .proposer
-            .propose(command)
-            .await
-            .map_err(io::Error::other)?;
-        applied
-            .map(drop)
-            .map_err(|rejection| io::Error::other(rejection.message))
+        let applied = self.proposer.propose(command).await.map_err(io::Error::other)?;
+        applied.map(drop).map_err(|rejection| io::Error::other(rejection.message))
     }
 
     /// Tries an order once, and returns what was stored.
     async fn execute(&self, attempt: Attempt<'_>) -> io::Result<Option<StoredObject>> {
-        let (
-            order,
-            BackupPermits {
-                backups, restores, ..
-            },
-        ) = (&attempt.0.order, &*self.permits);
+        let (order, BackupPermits { backups, restores, .. }) = (&attempt.0.order, &*self.permits);
         self.empty_broken_server(attempt.0).await?;
         self.ready(attempt.0).await?;
         match &order.kind {
-            OrderKind::BackUp(_) => with_permit(backups, self.create_backup(attempt))
-                .await
-                .map(Some),
-            OrderKind::Adopt(object) => with_permit(restores, self.adopt(&object.place))
-                .await
-                .map(Some),
+            OrderKind::BackUp(_) => with_permit(backups, self.create_backup(attempt)).await.map(Some),
+            OrderKind::Adopt(object) => with_permit(restores, self.adopt(&object.place)).await.map(Some),
             OrderKind::Restore { .. } | OrderKind::Copy { .. } | OrderKind::Import(_) => {
                 with_permit(restores, self.restore(attempt)).await
             }
-            OrderKind::Move { moves, .. } => {
-                with_permit(restores, Box::pin(self.move_files(attempt, *moves))).await
-            }
+            OrderKind::Move { moves, .. } => with_permit(restores, Box::pin(self.move_files(attempt, *moves))).await,
         }
     }
 
@@ -294,18 +249,14 @@ impl BackupRunner {
             let client = self.backup_client(attempt, &transfer).await?;
             // Only the client of a directory has a report.
             let on_end = |line: &str| {
-                report
-                    .send(serde_json::from_str(line).ok())
-                    .unwrap_or_default();
+                report.send(serde_json::from_str(line).ok()).unwrap_or_default();
             };
             bytes = bytes.chain(output(client, on_end)).boxed();
         }
         let mut stored = self.store(due, bytes).await?;
         stored.restored_size = size.or(stored.restored_size);
-        stored.reading = Some(BackupReadInfo {
-            began: started,
-            consistency: consistency.try_recv().unwrap_or_default(),
-        });
+        stored.reading =
+            Some(BackupReadInfo { began: started, consistency: consistency.try_recv().unwrap_or_default() });
         Ok(stored)
     }
 }

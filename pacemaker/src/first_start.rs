@@ -40,10 +40,7 @@ impl Duty for FirstStarts {
 
     async fn attempt(&self, job: &mut JobId) -> AttemptOutcome {
         let (api, job) = (&*self.0, *job);
-        let command = match api
-            .replica
-            .read(|state| (state.correction(job), state.due_visit(job)))
-        {
+        let command = match api.replica.read(|state| (state.correction(job), state.due_visit(job))) {
             (Some(correction), _) => Command::ContinueFirstStart(correction),
             (None, Some(due)) => Command::ContinueFirstStart(observe(api, job, &due).await),
             (None, None) => match search_data(api, job).await {
@@ -75,11 +72,7 @@ async fn observe(api: &Api, job: JobId, due: &DueVisit) -> ContinueFirstStart {
         keep = created_databases(api, due).await;
     }
     warnings.extend(keep.as_ref().err().map(|reason| not_kept(reason)));
-    ContinueFirstStart {
-        job,
-        findings: warnings,
-        remedy: keep.ok().flatten().map(Remedy::Keep),
-    }
+    ContinueFirstStart { job, findings: warnings, remedy: keep.ok().flatten().map(Remedy::Keep) }
 }
 
 /// The command that keeps what the instances have created. Waits a moment for that if the project may create a database.
@@ -90,12 +83,8 @@ async fn created_databases(api: &Api, due: &DueVisit) -> Result<Option<KeepPaths
     loop {
         ticker.tick().await;
         let reports = api.leader.local_reports().await.unwrap_or_default();
-        let (created, is_informed) = api.replica.read(|state| {
-            (
-                state.created_paths(id, guessed, &reports),
-                state.has_reports_of(id, &reports),
-            )
-        });
+        let (created, is_informed) =
+            api.replica.read(|state| (state.created_paths(id, guessed, &reports), state.has_reports_of(id, &reports)));
         if let Some(command) = created {
             let checked = check_new_paths(api, Some(id), &command.paths).await;
             checked.map_err(|failure| failure.detail().to_owned())?;

@@ -19,18 +19,9 @@ const STDERR_MAX_CHARACTERS: usize = 500;
 /// Runs a hook, and returns its output.
 pub(crate) async fn call(program: &Path, action: &str, request: &Value) -> io::Result<Vec<u8>> {
     let mut command = Command::new(program);
-    command.arg(action).env_clear().env(
-        "PATH",
-        "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-    );
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    let mut child = command
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(|error| spawn_error(program, &error))?;
+    command.arg(action).env_clear().env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.kill_on_drop(true).spawn().map_err(|error| spawn_error(program, &error))?;
     if let Some(mut input) = child.stdin.take() {
         let written = input.write_all(request.to_string().as_bytes()).await;
         // The program may not need its input.
@@ -80,10 +71,8 @@ async fn read_start<R: AsyncRead + Unpin>(mut pipe: Option<R>) -> io::Result<(Ve
 
 /// The program could not be started.
 pub(crate) fn spawn_error(program: &Path, error: &io::Error) -> io::Error {
-    let reason = format!(
-        "could not start {}: {error}; it must be on every machine with a pacemaker",
-        program.display()
-    );
+    let reason =
+        format!("could not start {}: {error}; it must be on every machine with a pacemaker", program.display());
     io::Error::new(error.kind(), reason)
 }
 

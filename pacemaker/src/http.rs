@@ -235,9 +235,7 @@ impl Api {
     }
 
     /// The newest report of each node, from the leader.
-    async fn reports(
-        &self,
-    ) -> Result<pacemaker_core::node_reports::NodeReports, pacemaker_raft::ProposeError> {
+    async fn reports(&self) -> Result<pacemaker_core::node_reports::NodeReports, pacemaker_raft::ProposeError> {
         let reports = self.leader.node_reports().await;
         reports.map_err(|_| pacemaker_raft::ProposeError::NoLeader)
     }
@@ -269,10 +267,7 @@ impl Api {
 
     /// Sends notifications.
     pub(crate) fn sender(&self) -> Sender {
-        Sender {
-            replica: Arc::clone(&self.replica),
-            sealer: Arc::clone(&self.context.sealer),
-        }
+        Sender { replica: Arc::clone(&self.replica), sealer: Arc::clone(&self.context.sealer) }
     }
 
     /// Writes backups of the cluster; none without certificates, because there is no cluster to restore.
@@ -312,24 +307,15 @@ impl Api {
 pub(crate) fn router(api: &Arc<Api>) -> Router {
     let mut by_path: BTreeMap<String, MethodRouter<Arc<Api>>> = BTreeMap::new();
     for Route { declared, handler } in table::endpoints() {
-        let gate = Gate {
-            api: Arc::clone(api),
-            access: declared.access,
-            waits: declared.waits,
-            route: declared.path,
-        };
+        let gate = Gate { api: Arc::clone(api), access: declared.access, waits: declared.waits, route: declared.path };
         let mut handler = if declared.is_fresh {
-            let fresh = ReadBarrier {
-                api: Arc::clone(api),
-                is_watch: declared.is_watch(),
-            };
+            let fresh = ReadBarrier { api: Arc::clone(api), is_watch: declared.is_watch() };
             handler.layer(from_fn_with_state(fresh, fresh::middleware))
         } else {
             handler
         };
         let mut add = |path: String, handler: MethodRouter<Arc<Api>>| {
-            let guarded =
-                handler.layer(from_fn_with_state(gate.clone(), authentication::middleware));
+            let guarded = handler.layer(from_fn_with_state(gate.clone(), authentication::middleware));
             let merged = match by_path.remove(&path) {
                 Some(others) => others.merge(guarded),
                 None => guarded,
@@ -343,11 +329,7 @@ pub(crate) fn router(api: &Arc<Api>) -> Router {
         }
         let (path, policy) = (declared.path, declared.policy());
         if policy != Policy::Free {
-            let guard = Guard {
-                api: Arc::clone(api),
-                endpoint: Arc::new(declared),
-                policy,
-            };
+            let guard = Guard { api: Arc::clone(api), endpoint: Arc::new(declared), policy };
             handler = handler.layer(from_fn_with_state(guard, guard::middleware));
         }
         add(path.to_owned(), handler);
@@ -415,10 +397,7 @@ pub(crate) async fn serve(
         let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
         async move { ([(http::header::CONTENT_TYPE, content_type)], text) }
     };
-    let router = routes
-        .route("/healthz", get(async || "ok\n"))
-        .route("/metrics", get(metrics))
-        .fallback(no_such_path);
+    let router = routes.route("/healthz", get(async || "ok\n")).route("/metrics", get(metrics)).fallback(no_such_path);
     let stop = shutdown.clone();
     let serving = async move {
         match tls {
@@ -430,9 +409,7 @@ pub(crate) async fn serve(
                         tracing::debug!(%error, "could not set TCP_NODELAY: responses may be delayed");
                     }
                 });
-                axum::serve(listener, router)
-                    .with_graceful_shutdown(stop.cancelled_owned())
-                    .await
+                axum::serve(listener, router).with_graceful_shutdown(stop.cancelled_owned()).await
             }
         }
     };
@@ -459,10 +436,7 @@ async fn wrong_method() -> Failure {
 }
 
 /// A panic in a handler fails one request, not the process: handlers hold no state of the cluster.
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "the layer passes the box by value"
-)]
+#[expect(clippy::needless_pass_by_value, reason = "the layer passes the box by value")]
 fn panicked(cause: Box<dyn Any + Send + 'static>) -> Response {
     let message = cause
         .downcast_ref::<String>()

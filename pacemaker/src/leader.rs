@@ -105,10 +105,7 @@ impl Leader {
             return Err(ReportError::NoLeader);
         }
         let message = Message::Report(Box::new(report));
-        self.inbox
-            .send(message)
-            .await
-            .map_err(|_| ReportError::Gone)
+        self.inbox.send(message).await.map_err(|_| ReportError::Gone)
     }
 
     /// The time since each node last sent a report to this follower.
@@ -121,10 +118,7 @@ impl Leader {
         if self.proposer.status().is_leader {
             return self.local_reports().await;
         }
-        match self
-            .call_leader(&Request::Sightings, NODE_REPORTS_TIMEOUT)
-            .await?
-        {
+        match self.call_leader(&Request::Sightings, NODE_REPORTS_TIMEOUT).await? {
             PeerResponse::Sightings(reports) => Ok(*reports),
             _ => Err(ReportError::NoLeader),
         }
@@ -136,19 +130,12 @@ impl Leader {
             return Err(ReportError::NoLeader);
         }
         let (reply, answer) = oneshot::channel();
-        self.inbox
-            .send(Message::NodeReports(reply))
-            .await
-            .map_err(|_| ReportError::Gone)?;
+        self.inbox.send(Message::NodeReports(reply)).await.map_err(|_| ReportError::Gone)?;
         answer.await.map_err(|_| ReportError::Gone)
     }
 
     /// Asks the leader until one answers or patience runs out. Repeating a request does no harm.
-    async fn call_leader(
-        &self,
-        request: &Request,
-        timeout: Duration,
-    ) -> Result<PeerResponse, ReportError> {
+    async fn call_leader(&self, request: &Request, timeout: Duration) -> Result<PeerResponse, ReportError> {
         let deadline = std::time::Instant::now() + timeout;
         loop {
             let status = self.proposer.status();
@@ -159,10 +146,7 @@ impl Leader {
                     Err(error) => tracing::debug!(%error, "the leader did not answer"),
                 }
             }
-            self.proposer
-                .wait_for_leader(deadline)
-                .await
-                .map_err(|_| ReportError::NoLeader)?;
+            self.proposer.wait_for_leader(deadline).await.map_err(|_| ReportError::NoLeader)?;
         }
     }
 }
@@ -197,11 +181,7 @@ impl LeaderLoop {
         nodes: &Connections,
     ) -> (Leader, Self) {
         let (sender, inbox) = mpsc::channel(INBOX_LENGTH);
-        let leader = Leader {
-            proposer: proposer.clone(),
-            inbox: sender,
-            received: Arc::default(),
-        };
+        let leader = Leader { proposer: proposer.clone(), inbox: sender, received: Arc::default() };
         let leader_loop = Self {
             witnesses: Witnesses::new(proposer.clone()),
             proposer: proposer.clone(),
@@ -310,21 +290,14 @@ impl LeaderLoop {
                     is_due |= self.reports.record(*report, self.replica.now());
                 }
                 Message::NodeReports(reply) => {
-                    let reports = NodeReports {
-                        now: self.replica.now(),
-                        ..self.reports.reports.clone()
-                    };
+                    let reports = NodeReports { now: self.replica.now(), ..self.reports.reports.clone() };
                     if reply.send(reports).is_err() {
                         tracing::debug!("dropped a copy of the reports: the request was cancelled");
                     }
                 }
             }
             count += 1;
-            next = if count < BATCH_MAX {
-                self.inbox.try_recv().ok()
-            } else {
-                None
-            };
+            next = if count < BATCH_MAX { self.inbox.try_recv().ok() } else { None };
         }
         is_due
     }
@@ -361,14 +334,11 @@ impl LeaderLoop {
         self.reports.begin_pass(now);
         let computed_at = self.replica.applied();
         let reports = &mut self.reports.reports;
-        self.replica
-            .read(|state| reports.remember_unreachable(state, now));
+        self.replica.read(|state| reports.remember_unreachable(state, now));
         let reports = &self.reports.reports;
         let reported = std::mem::take(&mut self.reports.reported);
         let planner = &mut self.planner;
-        let actions = self
-            .replica
-            .read(|state| planner.plan_after(state, reports, &reported, now));
+        let actions = self.replica.read(|state| planner.plan_after(state, reports, &reported, now));
         if actions.is_empty() {
             self.streak = 0;
             self.idle = self.idle.saturating_add(1);
@@ -381,13 +351,8 @@ impl LeaderLoop {
             tracing::error!("the plan never settles: planning less often");
         }
         let count = actions.len();
-        self.metrics
-            .actions
-            .inc_by(u64::try_from(count).unwrap_or(u64::MAX));
-        let command = Command::Act(Act {
-            computed_at,
-            actions,
-        });
+        self.metrics.actions.inc_by(u64::try_from(count).unwrap_or(u64::MAX));
+        let command = Command::Act(Act { computed_at, actions });
         match self.proposer.propose_as_leader(term, command).await {
             Ok(Ok(Outcome::Acted { rejected })) => {
                 for (position, rejection) in rejected {
@@ -412,26 +377,18 @@ impl LeaderLoop {
     fn count_outdated(&self) -> bool {
         let (reports, now) = (&self.reports.reports, self.replica.now());
         let count = match self.leadership {
-            Some(_) => self
-                .replica
-                .read(|state| state.outdated(reports, now).len()),
+            Some(_) => self.replica.read(|state| state.outdated(reports, now).len()),
             None => 0,
         };
-        self.metrics
-            .outdated
-            .set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.metrics.outdated.set(i64::try_from(count).unwrap_or(i64::MAX));
         false
     }
 
     fn observe(&self) {
         let status = self.proposer.status();
         self.metrics.is_leader.set(i64::from(status.is_leader));
-        self.metrics
-            .term
-            .set(i64::try_from(status.term).unwrap_or(i64::MAX));
-        self.metrics
-            .applied
-            .set(i64::try_from(self.replica.applied().0).unwrap_or(i64::MAX));
+        self.metrics.term.set(i64::try_from(status.term).unwrap_or(i64::MAX));
+        self.metrics.applied.set(i64::try_from(self.replica.applied().0).unwrap_or(i64::MAX));
         let now = self.replica.now();
         let age = |role, node: NodeId, at: Timestamp| {
             self.metrics

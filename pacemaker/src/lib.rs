@@ -80,11 +80,7 @@ pub use pacemaker_raft::{LostMember, OpenError, ProposeError, RecoveryError, Sur
 ///
 /// # Errors
 /// As [`start()`], and when the role or the listener fails; the process must then end.
-pub async fn run(
-    config: Config,
-    listener: TcpListener,
-    shutdown: CancellationToken,
-) -> Result<(), Error> {
+pub async fn run(config: Config, listener: TcpListener, shutdown: CancellationToken) -> Result<(), Error> {
     let tls = config.tls.clone();
     let running = start(config, shutdown.clone()).await?;
     let stop = shutdown.clone();

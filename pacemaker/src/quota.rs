@@ -16,10 +16,7 @@ pub(crate) type Permit = Arc<()>;
 
 impl<K: Ord> Quota<K> {
     pub(crate) fn new(limit: usize) -> Self {
-        Self {
-            limit,
-            permits: Mutex::default(),
-        }
+        Self { limit, permits: Mutex::default() }
     }
 
     /// One more share, unless the client has reached the limit.

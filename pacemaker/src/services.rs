@@ -108,8 +108,7 @@ impl ServiceRequest {
     /// The credentials that versions have received.
     fn issued(&self) -> io::Result<Vec<Map<String, Value>>> {
         let open = |issued: &Hidden<Value>| {
-            let mut issued =
-                ServiceCredentials::from([(self.service.name.to_string(), issued.clone())]);
+            let mut issued = ServiceCredentials::from([(self.service.name.to_string(), issued.clone())]);
             self.sealer
                 .open_services(&mut issued, &mut BTreeMap::new(), &mut BTreeSet::new())
                 .map_err(io::Error::other)?;
@@ -174,10 +173,7 @@ trait Provider: Sync {
 
     /// The sessions of a database.
     async fn activity(&self, _: ServiceRequest) -> io::Result<DatabaseActivity> {
-        Err(io::Error::new(
-            io::ErrorKind::Unsupported,
-            "only PostgreSQL and MySQL report their activity",
-        ))
+        Err(io::Error::new(io::ErrorKind::Unsupported, "only PostgreSQL and MySQL report their activity"))
     }
 
     /// Reads what the provider copies, from the live data or from other data next to it.
@@ -230,20 +226,14 @@ fn provider(request: &ServiceRequest) -> io::Result<&'static dyn Provider> {
     let offered = request.offer.as_ref().map(|offer| &offer.plugin);
     let plugin = offered.unwrap_or(&request.service.plugin).as_str();
     let mut providers = PROVIDERS.iter().copied();
-    providers
-        .find(|provider| provider.name() == plugin)
-        .ok_or_else(|| {
-            let reason = format!("there is no provider for `{plugin}`");
-            io::Error::new(io::ErrorKind::Unsupported, reason)
-        })
+    providers.find(|provider| provider.name() == plugin).ok_or_else(|| {
+        let reason = format!("there is no provider for `{plugin}`");
+        io::Error::new(io::ErrorKind::Unsupported, reason)
+    })
 }
 
 /// Checks whether the server of an offer allows what is needed, and returns its version.
-pub(crate) async fn check(
-    name: &PluginName,
-    offer: Offer,
-    context: &ClusterContext,
-) -> CheckResult {
+pub(crate) async fn check(name: &PluginName, offer: Offer, context: &ClusterContext) -> CheckResult {
     let invalid = |error: common::id::NameError| io::Error::other(error.to_string());
     let request = ServiceRequest {
         owner: ApplicationId(0),
@@ -257,9 +247,7 @@ pub(crate) async fn check(
         programs: Arc::clone(&context.programs),
     };
     let checking = provider(&request)?.check(request);
-    tokio::time::timeout(TIMEOUT / 6, checking)
-        .await
-        .map_err(io::Error::from)?
+    tokio::time::timeout(TIMEOUT / 6, checking).await.map_err(io::Error::from)?
 }
 
 /// Asks a service's server for its version, such as `15.5`.
@@ -277,10 +265,7 @@ pub(crate) async fn version(
 }
 
 /// The sizes of an application's services, as far as their servers report them quickly.
-pub(crate) async fn sizes(
-    application: ApplicationId,
-    context: &ClusterContext,
-) -> Vec<ServiceSize> {
+pub(crate) async fn sizes(application: ApplicationId, context: &ClusterContext) -> Vec<ServiceSize> {
     let known = context.read(|state| state.applications().get(&application).cloned());
     let services = known.iter().flat_map(|application| &application.services);
     let sizes = services.map(async |service| {
@@ -292,11 +277,7 @@ pub(crate) async fn sizes(
             Some((bytes.ok().flatten(), is_unused.unwrap_or(false)))
         };
         let (bytes, is_unused) = measure.await.unwrap_or_default();
-        ServiceSize {
-            name: service.name.clone(),
-            bytes,
-            is_unused,
-        }
+        ServiceSize { name: service.name.clone(), bytes, is_unused }
     });
     join_all(sizes).await
 }
@@ -322,18 +303,12 @@ fn abbreviate(query: &str) -> String {
 }
 
 /// A request about the service with this name.
-fn named(
-    application: ApplicationId,
-    service: &ServiceName,
-    context: &ClusterContext,
-) -> io::Result<ServiceRequest> {
+fn named(application: ApplicationId, service: &ServiceName, context: &ClusterContext) -> io::Result<ServiceRequest> {
     let known = context.read(|state| state.applications().get(&application).cloned());
     let not_found = || io::Error::new(io::ErrorKind::NotFound, "the service was deleted");
     let known = known.ok_or_else(not_found)?;
     let mut services = known.services.iter();
-    let service = services
-        .find(|one| one.name == *service)
-        .ok_or_else(not_found)?;
+    let service = services.find(|one| one.name == *service).ok_or_else(not_found)?;
     request_for(&known, service, context)
 }
 
@@ -343,23 +318,15 @@ fn request_for(
     service: &ServiceSpec,
     context: &ClusterContext,
 ) -> io::Result<ServiceRequest> {
-    let ClusterContext {
-        replica, sealer, ..
-    } = context;
-    let managed = ManagedService {
-        replica,
-        sealer,
-        owner: application.id,
-        service,
-    };
+    let ClusterContext { replica, sealer, .. } = context;
+    let managed = ManagedService { replica, sealer, owner: application.id, service };
     let source = replica.read(|state| state.source_of(application.id, service));
     let is_managed = matches!(source, Source::Own(_));
     let offer = match source {
         // Its files are copied without its help.
         Source::Own(kind) if runs_in_image(kind.shared) => managed.running(kind).ok(),
         Source::Own(kind) => {
-            let unreachable =
-                |_| io::Error::new(io::ErrorKind::NotConnected, "its server is not running");
+            let unreachable = |_| io::Error::new(io::ErrorKind::NotConnected, "its server is not running");
             Some(managed.running(kind).map_err(unreachable)?)
         }
         Source::Offered(offer) => Some(offer),
@@ -401,16 +368,10 @@ mod tests {
         let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/manifest.md");
         let manual = std::fs::read_to_string(manual).unwrap();
 
-        assert_eq!(
-            provided, declared,
-            "pacemaker/src/services.rs and common/src/manifest/service.rs"
-        );
+        assert_eq!(provided, declared, "pacemaker/src/services.rs and common/src/manifest/service.rs");
         for name in provided {
             let row = format!("\n| `{name}` |");
-            assert!(
-                manual.contains(&row),
-                "{name}: no row in docs/reference/manifest.md"
-            );
+            assert!(manual.contains(&row), "{name}: no row in docs/reference/manifest.md");
         }
     }
 }

@@ -53,9 +53,7 @@ pub(crate) async fn serve(
     shutdown: CancellationToken,
 ) {
     if let Some(address) = address
-        && let Some(Err(error)) = shutdown
-            .run_until_cancelled(listen(address, context, one_offs))
-            .await
+        && let Some(Err(error)) = shutdown.run_until_cancelled(listen(address, context, one_offs)).await
     {
         tracing::error!(%address, %error, "could not serve SSH: free the port or change `ssh_port`, and restart the agent");
     }
@@ -82,10 +80,7 @@ async fn listen(address: SocketAddr, context: ClusterContext, one_offs: OneOffs)
     let mut connections = JoinSet::new();
     loop {
         let (stream, client) = match listener.accept().await {
-            Ok((stream, client)) => (
-                stream,
-                SocketAddr::new(client.ip().to_canonical(), client.port()),
-            ),
+            Ok((stream, client)) => (stream, SocketAddr::new(client.ip().to_canonical(), client.port())),
             Err(error) => {
                 tracing::debug!(%error, "could not accept an SSH connection");
                 host::delay(ACCEPT_DELAY).await;

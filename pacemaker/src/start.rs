@@ -30,8 +30,8 @@ use crate::crash_point::Crash;
 use crate::data::backups::cluster::ScheduledBackups;
 use crate::data::backups::cluster::recent::BackupsAfterChanges;
 use crate::data::{
-    Archiver, BackupSchedule, DataDrains, DatabaseChecks, Discards, FileStandbys, JobProgress,
-    OldDataDeletions, Recoveries, Rescues, TestRestores, Upgrades,
+    Archiver, BackupSchedule, DataDrains, DatabaseChecks, Discards, FileStandbys, JobProgress, OldDataDeletions,
+    Recoveries, Rescues, TestRestores, Upgrades,
 };
 use crate::duties::address_records::AddressRecordDuty;
 use crate::duties::autoscaling::Autoscaling;
@@ -43,9 +43,7 @@ use crate::duties::expiries::Expiries;
 use crate::duties::isolation::IsolationRestarts;
 use crate::duties::notifications::{AlertMonitor, Deliveries, OutageMonitor, Sources};
 use crate::duties::rebalancing::RebalanceDuty;
-use crate::duties::repositories::{
-    AbandonedPreviews, OutdatedPreviews, Repositories, RepositoryWatches,
-};
+use crate::duties::repositories::{AbandonedPreviews, OutdatedPreviews, Repositories, RepositoryWatches};
 use crate::duties::runner::Duties;
 use crate::duties::spreading::SpreadDuty;
 use crate::duties::standbys::Standbys;
@@ -101,10 +99,9 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         node_token: config.node_token.clone(),
         replica: Arc::clone(&replica),
     });
-    let founder = config.founder.then(|| PeerAddress {
-        address: config.advertise.clone(),
-        incarnation: identity.incarnation.clone(),
-    });
+    let founder = config
+        .founder
+        .then(|| PeerAddress { address: config.advertise.clone(), incarnation: identity.incarnation.clone() });
     let (thread, running) = thread::start("raft").map_err(Error::Thread)?;
     let starting = {
         let (directory, peers) = (config.data_dir.clone(), peers.clone());
@@ -114,16 +111,8 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     let proposer = thread.spawn(starting).await.map_err(Error::Task)??;
     // Kept until everything has started, or has been stopped after an error.
     let running = Arc::new(running);
-    let group = GroupParts {
-        peers,
-        peer_events,
-        thread,
-        running: Arc::clone(&running),
-    };
-    let started = start_with(
-        config, &identity, &proposer, &replica, &metrics, group, shutdown,
-    )
-    .await;
+    let group = GroupParts { peers, peer_events, thread, running: Arc::clone(&running) };
+    let started = start_with(config, &identity, &proposer, &replica, &metrics, group, shutdown).await;
     if started.is_err() {
         proposer.stop().await;
     }
@@ -142,12 +131,7 @@ struct GroupParts {
 
 impl GroupParts {
     /// Starts the tasks that belong on Raft's thread, and returns the guard that ends the thread.
-    fn spawn(
-        self,
-        tasks: &mut JoinSet<()>,
-        proposer: &Proposer,
-        stop: &CancellationToken,
-    ) -> Arc<DropGuard> {
+    fn spawn(self, tasks: &mut JoinSet<()>, proposer: &Proposer, stop: &CancellationToken) -> Arc<DropGuard> {
         let watching = proposer.clone().watch_peers(self.peer_events, stop.clone());
         tasks.spawn_on(watching, &self.thread);
         self.running
@@ -235,19 +219,11 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
     let (proposer, context) = (&api.proposer, &api.context);
     let logs = api.instance_logs.clone();
     tasks.spawn(boxed(logs.copy(proposer.clone(), stop.clone())));
-    let outage_monitor = OutageMonitor {
-        proposer: proposer.clone(),
-        sender: api.sender(),
-    };
+    let outage_monitor = OutageMonitor { proposer: proposer.clone(), sender: api.sender() };
     let reporting = outage_monitor.clone().report_missing_leader(stop.clone());
     tasks.spawn(boxed(reporting));
 
-    let mut duties = Duties {
-        tasks,
-        proposer,
-        replica: &api.replica,
-        shutdown: stop,
-    };
+    let mut duties = Duties { tasks, proposer, replica: &api.replica, shutdown: stop };
     crate::duties::health::start(&mut duties, api.examiner());
     let repositories = Repositories::new(proposer, context, &api.one_offs);
 
@@ -257,13 +233,8 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
     duties.start(FirstStarts(Arc::clone(api)));
     duties.start(api.image_updates.clone());
     duties.start(api.meter());
-    duties.start(Expiries {
-        proposer: proposer.clone(),
-        replica: Arc::clone(&api.replica),
-    });
-    duties.start(IsolationRestarts {
-        proposer: proposer.clone(),
-    });
+    duties.start(Expiries { proposer: proposer.clone(), replica: Arc::clone(&api.replica) });
+    duties.start(IsolationRestarts { proposer: proposer.clone() });
     duties.start(Canaries {
         proposer: proposer.clone(),
         replica: Arc::clone(&api.replica),
@@ -299,10 +270,7 @@ fn start_duties(tasks: &mut JoinSet<()>, api: &Arc<Api>, stop: &CancellationToke
             leader: api.leader.clone(),
         },
     });
-    duties.start(Deliveries {
-        proposer: proposer.clone(),
-        sender: api.sender(),
-    });
+    duties.start(Deliveries { proposer: proposer.clone(), sender: api.sender() });
     start_name_duties(api, &mut duties);
 }
 
@@ -311,24 +279,14 @@ fn start_name_duties(api: &Api, duties: &mut Duties<'_>) {
     let certificates = CertificateIssuer::new(&api.proposer, &api.context);
     duties.start(RenewalInformation(certificates.clone()));
     duties.start(certificates);
-    duties.start(AddressRecordDuty {
-        proposer: api.proposer.clone(),
-        context: api.context.clone(),
-    });
+    duties.start(AddressRecordDuty { proposer: api.proposer.clone(), context: api.context.clone() });
 }
 
 /// Starts the duties that keep the data of services.
 fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
     let backups = api.backups();
-    duties.start(Standbys {
-        proposer: api.proposer.clone(),
-        context: api.context.clone(),
-        backups: backups.clone(),
-    });
-    duties.start(JobProgress {
-        replica: Arc::clone(&api.replica),
-        logs: api.job_logs.clone(),
-    });
+    duties.start(Standbys { proposer: api.proposer.clone(), context: api.context.clone(), backups: backups.clone() });
+    duties.start(JobProgress { replica: Arc::clone(&api.replica), logs: api.job_logs.clone() });
     duties.start(FileStandbys(backups.clone()));
     duties.start(Rescues(backups.clone()));
     duties.start(DataDrains(backups.clone()));
@@ -351,8 +309,7 @@ fn start_data_duties(api: &Api, duties: &mut Duties<'_>) {
 
 fn node_requests(config: &Config) -> NodeRequests {
     NodeRequests {
-        connections: Connections::new(config.tls.as_ref())
-            .with_dialer(Dialer::for_role(&config.data_dir)),
+        connections: Connections::new(config.tls.as_ref()).with_dialer(Dialer::for_role(&config.data_dir)),
         token: Secret::new(config.node_token.clone()),
     }
 }
@@ -374,11 +331,7 @@ fn status_source(config: &Config, nodes: &NodeRequests) -> StatusSource {
 }
 
 /// Returns a token that is canceled when, at a shutdown, all recorded runs have been sent.
-fn start_crons(
-    tasks: &mut JoinSet<()>,
-    config: &Config,
-    api: &Api,
-) -> Result<CancellationToken, Error> {
+fn start_crons(tasks: &mut JoinSet<()>, config: &Config, api: &Api) -> Result<CancellationToken, Error> {
     let parts = CronParts {
         proposer: api.proposer.clone(),
         replica: Arc::clone(&api.replica),
@@ -400,10 +353,8 @@ async fn load_identity(config: &Config) -> Result<Identity, Error> {
     let directory = config.data_dir.clone();
     let (member, node_key) = (config.member, config.node_key.clone());
     blocking(move || {
-        host::create_private_directory(&directory).map_err(|source| Error::Directory {
-            path: directory.clone(),
-            source,
-        })?;
+        host::create_private_directory(&directory)
+            .map_err(|source| Error::Directory { path: directory.clone(), source })?;
         let has_log = pacemaker_raft::has_log(&directory);
         Ok(Identity::load(&directory, member, &node_key, has_log)?)
     })
@@ -420,10 +371,7 @@ async fn open_blobs(
     let (identity, peers, metrics) = (identity.clone(), peers.clone(), metrics.clone());
     blocking(move || {
         let blobs = Blobs::open(&directory, &peers, &metrics);
-        let blobs = blobs.map_err(|source| Error::Directory {
-            path: directory.clone(),
-            source,
-        })?;
+        let blobs = blobs.map_err(|source| Error::Directory { path: directory.clone(), source })?;
         // Last, because it makes the names of everything that was created in the directory durable.
         identity.save(&directory)?;
         Ok(blobs)
@@ -431,9 +379,7 @@ async fn open_blobs(
     .await
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, Error> + Send + 'static) -> Result<T, Error> {
     host::spawn_blocking(work).await.map_err(Error::Task)?
 }
 
@@ -459,12 +405,7 @@ struct RoleTasks {
 }
 
 /// Ends all tasks at a shutdown, or when one of them or Raft fails.
-async fn supervise(
-    config: Config,
-    api: Arc<Api>,
-    role: RoleTasks,
-    raft_thread: Arc<DropGuard>,
-) -> Result<(), Error> {
+async fn supervise(config: Config, api: Arc<Api>, role: RoleTasks, raft_thread: Arc<DropGuard>) -> Result<(), Error> {
     let (proposer, stop) = (&api.proposer, &api.shutdown);
     let mut tasks = role.tasks;
     let mut startup = host::spawn(become_ready(config, Arc::clone(&api), stop.clone()));

@@ -30,22 +30,13 @@ impl WallClock {
     /// it runs `rate` times as fast. All clocks with the same values show the same time. Only crons use it, also for
     /// their timeouts.
     pub fn scaled(start: Timestamp, rate: u32) -> Self {
-        Self {
-            scale: Some(Scale {
-                start,
-                rate: rate.max(1),
-            }),
-        }
+        Self { scale: Some(Scale { start, rate: rate.max(1) }) }
     }
 
     /// The time of day.
     pub fn now(&self) -> Timestamp {
-        let since = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        self.at(Timestamp(
-            u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
-        ))
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.at(Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX)))
     }
 
     /// The time that this clock shows when the system's shows `real`.
@@ -99,10 +90,7 @@ mod tests {
         assert_eq!(clock.at(Timestamp(50_000)), Timestamp(50_000));
         assert_eq!(clock.at(Timestamp(60_000)), Timestamp(60_000));
         assert_eq!(clock.at(Timestamp(61_000)), Timestamp(120_000));
-        assert_eq!(
-            clock.real_duration(Span::seconds(60)),
-            Duration::from_secs(1)
-        );
+        assert_eq!(clock.real_duration(Span::seconds(60)), Duration::from_secs(1));
         assert_eq!(clock.shown(Duration::from_secs(1)), Span::seconds(60));
         assert_eq!(WallClock::system().at(Timestamp(7)), Timestamp(7));
     }

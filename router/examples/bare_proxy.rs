@@ -38,7 +38,5 @@ async fn forward(visitor: TcpStream, backend: SocketAddr) -> Result<(), Box<dyn 
     let sender = RefCell::new(sender);
     let service = service_fn(|request| sender.borrow_mut().send_request(request));
     let builder = server::conn::http1::Builder::new();
-    Ok(builder
-        .serve_connection(TokioIo::new(visitor), service)
-        .await?)
+    Ok(builder.serve_connection(TokioIo::new(visitor), service).await?)
 }

@@ -45,9 +45,7 @@ struct TableView {
 /// The routes, which the agent merges with those of other roles.
 pub(crate) fn routes(shared: Arc<Shared>, data_dir: PathBuf, token_hashes: Vec<String>) -> Router {
     let requests = move |Json(requested): Json<NodeLogSearch>| async {
-        Body::from_stream(logs::json_lines(move || {
-            access_log::search(&data_dir, requested)
-        }))
+        Body::from_stream(logs::json_lines(move || access_log::search(&data_dir, requested)))
     };
     Router::new()
         .route("/v1/router/table", get(table))
@@ -87,16 +85,9 @@ async fn table(State(shared): State<Arc<Shared>>) -> Json<TableView> {
 }
 
 /// Checks whether these instances accept connections; the next report contains the results.
-async fn probe(
-    State(shared): State<Arc<Shared>>,
-    Json(requested): Json<BTreeSet<InstanceId>>,
-) -> StatusCode {
+async fn probe(State(shared): State<Arc<Shared>>, Json(requested): Json<BTreeSet<InstanceId>>) -> StatusCode {
     let table = shared.tables.current.load_full();
-    let backends = table
-        .backends
-        .iter()
-        .filter(|backend| requested.contains(&backend.instance))
-        .take(PROBES_MAX);
+    let backends = table.backends.iter().filter(|backend| requested.contains(&backend.instance)).take(PROBES_MAX);
     join_all(backends.map(|backend| backend.reach.probe(&shared.dialer, backend.address))).await;
     shared.tables.changed.notify_one();
     StatusCode::NO_CONTENT

@@ -15,11 +15,7 @@ pub(crate) async fn run(tables: Arc<Tables>, shutdown: CancellationToken) {
     let mut ticker = host::aligned_ticker(CHECK_INTERVAL);
     while shutdown.run_until_cancelled(ticker.tick()).await.is_some() {
         for backend in tables.with_registry(|registry| registry.to_keep_awake()) {
-            if backend
-                .lease
-                .as_ref()
-                .is_some_and(|lease| !lease.is_being_renewed())
-            {
+            if backend.lease.as_ref().is_some_and(|lease| !lease.is_being_renewed()) {
                 tokio::spawn(async move { backend.wake().await });
             }
         }

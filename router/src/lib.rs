@@ -48,8 +48,6 @@ mod tcp;
 mod upstream;
 mod worker;
 
-pub use crate::config::{
-    ApiProxy, Config, DEFAULT_CONNECTIONS_MAX, DEFAULT_PORT, ROUTER_SECRET_HEADER, WORKERS_MAX,
-};
+pub use crate::config::{ApiProxy, Config, DEFAULT_CONNECTIONS_MAX, DEFAULT_PORT, ROUTER_SECRET_HEADER, WORKERS_MAX};
 pub use crate::start::{Error, Running, run, start};
 pub use common::network::{Network, NetworkError};

@@ -12,9 +12,7 @@ pub(crate) struct Random {
 
 impl Random {
     pub(crate) fn seeded() -> Self {
-        Self {
-            state: Cell::new(seed()),
-        }
+        Self { state: Cell::new(seed()) }
     }
 
     pub(crate) fn next(&self) -> u64 {

@@ -83,12 +83,7 @@ pub(crate) async fn run(
     }
 }
 
-fn build_report(
-    tables: &Tables,
-    ports: RouterPorts,
-    incarnation: u64,
-    sequence: u64,
-) -> RouterReport {
+fn build_report(tables: &Tables, ports: RouterPorts, incarnation: u64, sequence: u64) -> RouterReport {
     // Read the table first: by then, every request that chose its backend from an older one has been counted.
     let routes = tables.applied();
     let newest = tables.current.load();
@@ -102,11 +97,7 @@ fn build_report(
         troubles: newest
             .backends
             .iter()
-            .filter_map(|backend| {
-                backend
-                    .trouble
-                    .report(backend.instance, backend.in_flight(), now)
-            })
+            .filter_map(|backend| backend.trouble.report(backend.instance, backend.in_flight(), now))
             .collect(),
         incarnation,
         sequence,
@@ -123,8 +114,5 @@ fn build_report(
 /// Whether backends are reachable, as far as that is worth reporting.
 fn reachability(backends: &[Arc<Backend>]) -> BTreeMap<InstanceId, bool> {
     let now = Instant::now();
-    backends
-        .iter()
-        .filter_map(|backend| Some((backend.instance, backend.reach.verdict(now)?)))
-        .collect()
+    backends.iter().filter_map(|backend| Some((backend.instance, backend.reach.verdict(now)?))).collect()
 }

@@ -48,30 +48,19 @@ pub(crate) struct RuleCompiler {
 impl RuleCompiler {
     /// Prepares for the routes of a new table.
     pub(crate) fn begin(&mut self, table: &RoutingTable) {
-        self.limiters
-            .retain(|_, limiter| limiter.strong_count() > 0);
+        self.limiters.retain(|_, limiter| limiter.strong_count() > 0);
         let pages = table.pages.clone().into_iter();
         self.pages = Arc::new(pages.map(|(digest, page)| (digest, page.into())).collect());
     }
 
     pub(crate) fn compile(&mut self, route: &Route) -> Arc<CompiledRules> {
         let forwarding = &route.rules.forwarding;
-        let key = (
-            route.application,
-            route.instance_type.clone(),
-            forwarding.limits,
-        );
+        let key = (route.application, route.instance_type.clone(), forwarding.limits);
         let known = self.limiters.entry(key).or_default();
-        let limiter = known
-            .upgrade()
-            .unwrap_or_else(|| Arc::new(Limiter::new(forwarding.limits)));
+        let limiter = known.upgrade().unwrap_or_else(|| Arc::new(Limiter::new(forwarding.limits)));
         *known = Arc::downgrade(&limiter);
         // The pacemaker has refused invalid lines.
-        let redirects = route
-            .rules
-            .redirects
-            .iter()
-            .filter_map(|line| Redirect::parse(line).ok()?);
+        let redirects = route.rules.redirects.iter().filter_map(|line| Redirect::parse(line).ok()?);
         Arc::new(CompiledRules {
             spec: (*route.rules).clone(),
             redirects: redirects.collect(),

@@ -40,24 +40,15 @@ const DRAIN_GRACE: Duration = Duration::from_millis(250);
 const SLOT_RETRY: Duration = Duration::from_millis(20);
 
 /// Runs a worker on the current thread until `shared.stop` is cancelled and the worker has drained.
-pub(crate) fn run(
-    shared: Arc<Shared>,
-    index: usize,
-    listeners: Listeners<std::net::TcpListener>,
-) -> io::Result<()> {
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        .build_local(LocalOptions::default())?;
+pub(crate) fn run(shared: Arc<Shared>, index: usize, listeners: Listeners<std::net::TcpListener>) -> io::Result<()> {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     runtime.block_on(async move {
         let listeners = Listeners {
             http: TcpListener::from_std(listeners.http)?,
             https: listeners.https.map(TcpListener::from_std).transpose()?,
         };
-        let context = WorkerContext {
-            worker: Worker::new(shared, index),
-            bodies: Rc::default(),
-            ports: TcpPorts::default(),
-        };
+        let context =
+            WorkerContext { worker: Worker::new(shared, index), bodies: Rc::default(), ports: TcpPorts::default() };
         context.run(listeners).await;
         Ok(())
     })
@@ -76,11 +67,7 @@ impl Listeners<TcpListener> {
             accepted = https => (Scheme::Https, accepted?),
         };
         let (stream, remote) = accepted;
-        Ok(AcceptedConnection {
-            stream,
-            remote,
-            scheme,
-        })
+        Ok(AcceptedConnection { stream, remote, scheme })
     }
 
     /// Closes the listeners; returns the connections that the kernel has already accepted, and would otherwise reset.
@@ -94,11 +81,7 @@ impl Listeners<TcpListener> {
             while let Ok((stream, remote)) = listener.accept() {
                 let is_ready = stream.set_nonblocking(true);
                 if let Ok(stream) = is_ready.and_then(|()| TcpStream::from_std(stream)) {
-                    waiting.push(AcceptedConnection {
-                        stream,
-                        remote,
-                        scheme,
-                    });
+                    waiting.push(AcceptedConnection { stream, remote, scheme });
                 }
             }
         }
@@ -167,25 +150,17 @@ impl WorkerContext {
 
     fn serve(&self, accepted: AcceptedConnection) {
         let (worker, bodies) = (Rc::clone(&self.worker), Rc::clone(&self.bodies));
-        tokio::task::spawn_local(host::bugs::contain(connection::serve(
-            worker, bodies, accepted,
-        )));
+        tokio::task::spawn_local(host::bugs::contain(connection::serve(worker, bodies, accepted)));
     }
 
-    async fn accept_one(
-        &self,
-        listeners: &Listeners<TcpListener>,
-    ) -> io::Result<AcceptedConnection> {
+    async fn accept_one(&self, listeners: &Listeners<TcpListener>) -> io::Result<AcceptedConnection> {
         let worker = &self.worker;
         let accepted = listeners.accept().await?;
         while worker.connections.len() >= worker.shared.limits.connections {
             self.evict_idle();
             let ended = worker.connections.ended.notified();
             if timeout(SLOT_RETRY, ended).await.is_err() {
-                tracing::debug!(
-                    worker = worker.index,
-                    "a client is waiting: the limit on connections is reached"
-                );
+                tracing::debug!(worker = worker.index, "a client is waiting: the limit on connections is reached");
             }
         }
         Ok(accepted)

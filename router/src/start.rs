@@ -109,10 +109,8 @@ common::debug_fields!(Running, address, https_address);
 /// unavailable. An unreachable cluster is not an error.
 pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Running, Error> {
     config.validate()?;
-    std::fs::create_dir_all(&config.data_dir).map_err(|source| Error::DataDirectory {
-        path: config.data_dir.clone(),
-        source,
-    })?;
+    std::fs::create_dir_all(&config.data_dir)
+        .map_err(|source| Error::DataDirectory { path: config.data_dir.clone(), source })?;
     let workers = config.worker_count();
     let (tally_sender, counters) = TallySender::pair();
     let (tables, table_file) = load_table(&config, workers, tally_sender);
@@ -135,10 +133,8 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
         trusted_clients: config.trusted_clients.clone(),
         address: address.ip(),
         port: HeaderValue::from(address.port()),
-        https: https_address.map(|address| Https {
-            config: tls.server_config(),
-            port: HeaderValue::from(address.port()),
-        }),
+        https: https_address
+            .map(|address| Https { config: tls.server_config(), port: HeaderValue::from(address.port()) }),
         tls,
         stop: CancellationToken::new(),
     });
@@ -147,24 +143,10 @@ pub async fn start(config: Config, shutdown: CancellationToken) -> Result<Runnin
     // A child token, so that a worker's failure stops only this role, and the caller decides about the rest.
     let shutdown = shutdown.child_token();
 
-    let files = StoredFiles {
-        table: table_file,
-        certificates: certificate_file,
-    };
-    let ports = RouterPorts {
-        http: address.port(),
-        https: https_address.map(|address| address.port()),
-    };
+    let files = StoredFiles { table: table_file, certificates: certificate_file };
+    let ports = RouterPorts { http: address.port(), https: https_address.map(|address| address.port()) };
     let background = BackgroundTasks {
-        tasks: follow_cluster(
-            &shared,
-            BoundConfig {
-                config: &config,
-                ports,
-            },
-            files,
-            &shutdown,
-        ),
+        tasks: follow_cluster(&shared, BoundConfig { config: &config, ports }, files, &shutdown),
         log_writer,
     };
     Ok(Running {
@@ -208,10 +190,7 @@ fn load_certificates(config: &Config) -> (Arc<Tls>, CertificateFile) {
 }
 
 /// Binds a listener for each worker.
-fn bind(
-    address: SocketAddr,
-    config: &Config,
-) -> Result<(Vec<std::net::TcpListener>, SocketAddr), Error> {
+fn bind(address: SocketAddr, config: &Config) -> Result<(Vec<std::net::TcpListener>, SocketAddr), Error> {
     let workers = config.worker_count();
     // The listeners of an older router are only for IPv4.
     host::port::or_ipv4(address, |address| match config.listeners_of {
@@ -236,30 +215,14 @@ fn follow_cluster(
     shutdown: &CancellationToken,
 ) -> [JoinHandle<()>; 4] {
     let tables = || Arc::clone(&shared.tables);
-    let certificates = certificates::CertificateWatcher {
-        tls: Arc::clone(&shared.tls),
-        file: files.certificates,
-        tables: tables(),
-    };
+    let certificates =
+        certificates::CertificateWatcher { tls: Arc::clone(&shared.tls), file: files.certificates, tables: tables() };
     let client = || config.client.clone();
     [
-        tokio::spawn(table::follow(
-            tables(),
-            client(),
-            files.table,
-            shutdown.clone(),
-        )),
+        tokio::spawn(table::follow(tables(), client(), files.table, shutdown.clone())),
         tokio::spawn(certificates.run(client(), shutdown.clone())),
         tokio::spawn(crate::keep_awake::run(tables(), shutdown.clone())),
-        tokio::spawn(report::run(
-            tables(),
-            client(),
-            RouterIdentity {
-                node: config.node,
-                ports,
-            },
-            shutdown.clone(),
-        )),
+        tokio::spawn(report::run(tables(), client(), RouterIdentity { node: config.node, ports }, shutdown.clone())),
     ]
 }
 
@@ -267,20 +230,13 @@ fn follow_cluster(
 ///
 /// # Errors
 /// As [`start`], and when a worker or the API's listener fails.
-pub async fn run(
-    config: Config,
-    listener: tokio::net::TcpListener,
-    shutdown: CancellationToken,
-) -> Result<(), Error> {
+pub async fn run(config: Config, listener: tokio::net::TcpListener, shutdown: CancellationToken) -> Result<(), Error> {
     let running = start(config, shutdown.clone()).await?;
     axum::serve(listener, running.routes)
         .with_graceful_shutdown(shutdown.cancelled_owned())
         .await
         .map_err(Error::Api)?;
-    running
-        .finished
-        .await
-        .expect("the supervisor neither panics nor is aborted")
+    running.finished.await.expect("the supervisor neither panics nor is aborted")
 }
 
 /// The limits of each worker.
@@ -303,9 +259,7 @@ fn limits(config: &Config, workers: usize) -> Limits {
 
 /// Connections are checked once a second, so the shortest timeout is one second.
 fn whole_seconds(limit: Duration) -> u32 {
-    u32::try_from(limit.as_secs())
-        .unwrap_or(u32::MAX / 2)
-        .max(1)
+    u32::try_from(limit.as_secs()).unwrap_or(u32::MAX / 2).max(1)
 }
 
 /// The number of a worker that ended, and its result.
@@ -321,10 +275,7 @@ struct BackgroundTasks {
     log_writer: Option<thread::JoinHandle<()>>,
 }
 
-fn spawn_workers(
-    shared: &Arc<Shared>,
-    listeners: Vec<Listeners<std::net::TcpListener>>,
-) -> Result<Workers, Error> {
+fn spawn_workers(shared: &Arc<Shared>, listeners: Vec<Listeners<std::net::TcpListener>>) -> Result<Workers, Error> {
     let (end, ended) = mpsc::channel(listeners.len().max(1));
     let mut threads = Vec::with_capacity(listeners.len());
     for (worker, listeners) in listeners.into_iter().enumerate() {
@@ -335,10 +286,7 @@ fn spawn_workers(
                 let run = AssertUnwindSafe(|| serve::run(shared, worker, listeners));
                 let result = std::panic::catch_unwind(run);
                 if end.blocking_send((worker, result)).is_err() {
-                    tracing::debug!(
-                        worker,
-                        "a worker ended after the router had stopped waiting for it"
-                    );
+                    tracing::debug!(worker, "a worker ended after the router had stopped waiting for it");
                 }
             })
             .map_err(|source| Error::Thread { worker, source })?;
@@ -391,18 +339,12 @@ async fn supervise(
 }
 
 fn failure((worker, result): WorkerExit) -> Error {
-    Error::Worker {
-        worker,
-        source: result.ok().and_then(Result::err),
-    }
+    Error::Worker { worker, source: result.ok().and_then(Result::err) }
 }
 
 /// The error if every worker is gone without a result.
 fn lost() -> Error {
-    Error::Worker {
-        worker: 0,
-        source: None,
-    }
+    Error::Worker { worker: 0, source: None }
 }
 
 /// The files from which the router starts while no pacemaker responds.

@@ -23,8 +23,7 @@ use crate::statistics::tally::Tallies;
 
 /// Upper bounds of the duration histogram in microseconds; one more bucket is unbounded.
 pub(crate) const BUCKETS: [u64; 13] = [
-    1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
-    5_000_000, 10_000_000,
+    1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000,
 ];
 
 /// A counter with one writer.
@@ -75,11 +74,7 @@ pub(crate) struct RouteStatistics {
 
 impl RouteStatistics {
     pub(crate) fn new(labels: RouteLabels, no_backend: Tallies, workers: usize) -> Self {
-        Self {
-            labels,
-            no_backend,
-            workers: (0..workers).map(|_| OnceLock::new()).collect(),
-        }
+        Self { labels, no_backend, workers: (0..workers).map(|_| OnceLock::new()).collect() }
     }
 
     /// The copy of one worker.
@@ -89,11 +84,7 @@ impl RouteStatistics {
 
     /// The sum of one counter over all workers.
     pub(crate) fn sum(&self, counter: impl Fn(&RouteCounters) -> &Counter) -> u64 {
-        self.workers
-            .iter()
-            .filter_map(OnceLock::get)
-            .map(|copy| counter(copy).get())
-            .sum()
+        self.workers.iter().filter_map(OnceLock::get).map(|copy| counter(copy).get()).sum()
     }
 
     /// Adds the counts of another copy; no worker may still use either of them.
@@ -125,14 +116,7 @@ pub(crate) struct RouteCounters {
 impl RouteCounters {
     /// All counters, always in the same order.
     fn all(&self) -> impl Iterator<Item = &Counter> {
-        let Self {
-            statuses,
-            aborted,
-            bytes_in,
-            bytes_out,
-            durations,
-            duration_sum_us,
-        } = self;
+        let Self { statuses, aborted, bytes_in, bytes_out, durations, duration_sum_us } = self;
         let single = [aborted, bytes_in, bytes_out, duration_sum_us];
         statuses.iter().chain(durations).chain(single)
     }
@@ -142,10 +126,7 @@ impl RouteCounters {
         let class = usize::from(status.as_u16() / 100).clamp(1, 5) - 1;
         self.statuses[class].add(1);
         let us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        let bucket = BUCKETS
-            .iter()
-            .position(|bound| us <= *bound)
-            .unwrap_or(BUCKETS.len());
+        let bucket = BUCKETS.iter().position(|bound| us <= *bound).unwrap_or(BUCKETS.len());
         self.durations[bucket].add(1);
         self.duration_sum_us.add(us);
     }

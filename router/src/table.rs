@@ -104,11 +104,7 @@ impl Tables {
 
     /// The ID of the cluster that this router belongs to; empty if unknown.
     pub(crate) fn cluster(&self) -> String {
-        if self.cluster_id.is_empty() {
-            self.current.load().cluster.to_string()
-        } else {
-            self.cluster_id.clone()
-        }
+        if self.cluster_id.is_empty() { self.current.load().cluster.to_string() } else { self.cluster_id.clone() }
     }
 
     /// True for a table of another cluster, which must be refused whatever its generation.
@@ -147,10 +143,7 @@ impl Tables {
 
     /// Withdraws the table because the cluster has removed this node; keeps the cluster's ID.
     fn clear(&self) {
-        let empty = RoutingTable {
-            cluster: self.cluster(),
-            ..RoutingTable::default()
-        };
+        let empty = RoutingTable { cluster: self.cluster(), ..RoutingTable::default() };
         self.is_removed.store(true, Ordering::SeqCst);
         self.with_registry(|registry| {
             self.current.store(Arc::new(registry.compile(&empty)));
@@ -166,10 +159,7 @@ impl Tables {
     /// Records whether an administrator is draining this node.
     pub(crate) fn drain(&self, is_draining: bool) {
         if self.is_draining.swap(is_draining, Ordering::Relaxed) != is_draining {
-            tracing::info!(
-                is_draining,
-                "the drain state of this node changed: health checks report it"
-            );
+            tracing::info!(is_draining, "the drain state of this node changed: health checks report it");
         }
     }
 
@@ -191,9 +181,7 @@ impl Tables {
 
     /// Records that `worker` uses `generation` for all further requests.
     pub(crate) fn acknowledge(&self, worker: usize, generation: Generation) {
-        let before = self.workers[worker]
-            .applied
-            .swap(generation.0, Ordering::SeqCst);
+        let before = self.workers[worker].applied.swap(generation.0, Ordering::SeqCst);
         // The last worker to switch wakes the reporter, so that one report is enough.
         if before != generation.0 && self.applied() >= generation {
             self.changed.notify_one();
@@ -202,26 +190,17 @@ impl Tables {
 
     /// The generation that each worker uses.
     pub(crate) fn applied_by_worker(&self) -> Vec<Generation> {
-        self.workers
-            .iter()
-            .map(|worker| Generation(worker.applied.load(Ordering::SeqCst)))
-            .collect()
+        self.workers.iter().map(|worker| Generation(worker.applied.load(Ordering::SeqCst))).collect()
     }
 
     /// The oldest generation that any worker still uses.
     pub(crate) fn applied(&self) -> Generation {
-        self.applied_by_worker()
-            .into_iter()
-            .min()
-            .unwrap_or_default()
+        self.applied_by_worker().into_iter().min().unwrap_or_default()
     }
 
     /// Sets the age that the table on disk had at the start.
     pub(crate) fn with_age(self, age_at_start: Duration) -> Self {
-        Self {
-            age_at_start,
-            ..self
-        }
+        Self { age_at_start, ..self }
     }
 
     /// The time since a pacemaker last answered a watch of this router, or else of the previous one in the same
@@ -241,28 +220,16 @@ impl Tables {
 
     fn record_contact(&self) {
         let ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.contact_ms
-            .store(ms.saturating_add(1), Ordering::Relaxed);
+        self.contact_ms.store(ms.saturating_add(1), Ordering::Relaxed);
     }
 }
 
 /// Watches the cluster's routes until `shutdown`.
-pub(crate) async fn follow(
-    tables: Arc<Tables>,
-    client: Client,
-    file: TableFile,
-    shutdown: CancellationToken,
-) {
+pub(crate) async fn follow(tables: Arc<Tables>, client: Client, file: TableFile, shutdown: CancellationToken) {
     let (to_disk, to_save) = watch::channel(None);
     let saver = tokio::spawn(persist(file.clone(), to_save));
-    let watcher = TableWatcher {
-        tables,
-        file,
-        to_disk,
-        is_confirmed: false,
-        is_reachable: true,
-        removal: Removal::default(),
-    };
+    let watcher =
+        TableWatcher { tables, file, to_disk, is_confirmed: false, is_reachable: true, removal: Removal::default() };
     watcher.run(&client, &shutdown).await;
     if let Err(error) = saver.await {
         tracing::error!(%error, "the task that saves the routing table failed");
@@ -325,11 +292,7 @@ impl TableWatcher {
     }
 
     /// Handles the response to a request that was sent at `started`; true if it made progress.
-    async fn handle_response(
-        &mut self,
-        answer: Result<Option<RoutingTable>, Error>,
-        started: Instant,
-    ) -> bool {
+    async fn handle_response(&mut self, answer: Result<Option<RoutingTable>, Error>, started: Instant) -> bool {
         let was_reachable = self.is_reachable;
         match answer {
             Ok(Some(table)) if self.tables.is_foreign(&table) => {
@@ -348,9 +311,7 @@ impl TableWatcher {
                 let is_known = table.is_some() || self.is_confirmed;
                 self.is_confirmed = true;
                 let made_progress = match table {
-                    Some(table) => {
-                        handle_table(&self.tables, table, &self.file, &self.to_disk).await
-                    }
+                    Some(table) => handle_table(&self.tables, table, &self.file, &self.to_disk).await,
                     None => started.elapsed() > RETRY_MAX,
                 };
                 // This must come last: after a contact, the router answers 404 for hostnames that are not in its
@@ -385,11 +346,7 @@ async fn handle_table(
     let current = tables.current.load().generation;
     let table = Arc::new(table);
     if install(tables, &table, file).await {
-        tracing::debug!(
-            generation = table.generation.0,
-            routes = table.routes.len(),
-            "installed a new routing table"
-        );
+        tracing::debug!(generation = table.generation.0, routes = table.routes.len(), "installed a new routing table");
         to_disk.send_replace(Some(table));
         return true;
     }
@@ -408,9 +365,7 @@ async fn install(tables: &Arc<Tables>, table: &Arc<RoutingTable>, file: &TableFi
         return save_and_install(tables, table, file);
     }
     let (tables, table, file) = (Arc::clone(tables), Arc::clone(table), file.clone());
-    host::spawn_blocking(move || save_and_install(&tables, &table, &file))
-        .await
-        .unwrap_or_default()
+    host::spawn_blocking(move || save_and_install(&tables, &table, &file)).await.unwrap_or_default()
 }
 
 fn save_and_install(tables: &Tables, table: &RoutingTable, file: &TableFile) -> bool {
@@ -450,12 +405,8 @@ async fn persist(file: TableFile, mut to_save: watch::Receiver<Option<Arc<Routin
 
 /// Waits between half of the backoff's next step and all of it, so that routers do not return all at once. Breaks at
 /// shutdown.
-pub(crate) async fn wait_with_jitter(
-    backoff: &mut Backoff,
-    shutdown: &CancellationToken,
-) -> std::ops::ControlFlow<()> {
-    let fraction =
-        f64::from(u32::try_from(random::seed() >> 33).unwrap_or(0)) / f64::from(1_u32 << 31);
+pub(crate) async fn wait_with_jitter(backoff: &mut Backoff, shutdown: &CancellationToken) -> std::ops::ControlFlow<()> {
+    let fraction = f64::from(u32::try_from(random::seed() >> 33).unwrap_or(0)) / f64::from(1_u32 << 31);
     let wait = backoff.next_wait().mul_f64(0.5 + fraction / 2.0);
     match tokio::time::timeout(wait, shutdown.cancelled()).await {
         Ok(()) => std::ops::ControlFlow::Break(()),
@@ -468,10 +419,7 @@ mod tests {
     use super::*;
 
     fn table(generation: u64) -> RoutingTable {
-        RoutingTable {
-            generation: Generation(generation),
-            ..RoutingTable::default()
-        }
+        RoutingTable { generation: Generation(generation), ..RoutingTable::default() }
     }
 
     #[test]

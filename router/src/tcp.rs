@@ -43,10 +43,7 @@ impl TcpPorts {
                 continue;
             };
             let is_first_attempt = !all.contains_key(&port);
-            match share(
-                all.entry(port).or_default(),
-                SocketAddr::new(shared.address, port),
-            ) {
+            match share(all.entry(port).or_default(), SocketAddr::new(shared.address, port)) {
                 Ok(listener) => {
                     let task = accept(Rc::clone(worker), listener, Rc::clone(&self.sockets));
                     missing.insert(AbortOnDropHandle::new(spawn_local(task)));
@@ -64,11 +61,7 @@ impl TcpPorts {
 fn share(open: &mut Option<std::net::TcpListener>, address: SocketAddr) -> io::Result<TcpListener> {
     let listener = match open {
         Some(listener) => listener,
-        None => open.insert(
-            host::port::or_ipv4(address, |address| listen::bind(address, 1))?
-                .0
-                .remove(0),
-        ),
+        None => open.insert(host::port::or_ipv4(address, |address| listen::bind(address, 1))?.0.remove(0)),
     };
     TcpListener::from_std(listener.try_clone()?)
 }
@@ -78,27 +71,16 @@ async fn accept(worker: Rc<Worker>, listener: TcpListener, total_count: Rc<()>) 
     let (port_count, limit) = (Rc::new(()), worker.shared.limits.connections);
     loop {
         // These connections cannot be evicted, so they must leave room for HTTP and for other ports.
-        let has_capacity = Rc::strong_count(&total_count) <= limit / 2
-            && Rc::strong_count(&port_count) <= limit / 3;
-        let accepted = if has_capacity {
-            listener.accept().await.ok()
-        } else {
-            None
-        };
+        let has_capacity = Rc::strong_count(&total_count) <= limit / 2 && Rc::strong_count(&port_count) <= limit / 3;
+        let accepted = if has_capacity { listener.accept().await.ok() } else { None };
         let Some((stream, remote)) = accepted else {
             host::delay(ACCEPT_RETRY).await;
             continue;
         };
         let (worker, tls) = (Rc::clone(&worker), Arc::clone(&tls));
-        let guards = (
-            Rc::clone(&total_count),
-            Rc::clone(&port_count),
-            worker.connections.register_tunnel(&worker),
-        );
+        let guards = (Rc::clone(&total_count), Rc::clone(&port_count), worker.connections.register_tunnel(&worker));
         spawn_local(host::bugs::contain(async move {
-            let served = worker
-                .force_close
-                .run_until_cancelled(Box::pin(connection::serve(&worker, stream, tls)));
+            let served = worker.force_close.run_until_cancelled(Box::pin(connection::serve(&worker, stream, tls)));
             if let Some(Err(error)) = served.await {
                 tracing::debug!(%remote, %error, "a TCP connection failed");
             }

@@ -157,10 +157,7 @@ impl Worker {
     }
 
     pub(crate) fn is_trusted(&self, address: IpAddr) -> bool {
-        self.shared
-            .trusted_clients
-            .iter()
-            .any(|network| network.contains(address))
+        self.shared.trusted_clients.iter().any(|network| network.contains(address))
     }
 }
 
@@ -182,11 +179,7 @@ pub(crate) struct Registration {
 
 impl Connections {
     /// Adds a connection whose timeouts the worker checks.
-    pub(crate) fn register(
-        &self,
-        worker: &Rc<Worker>,
-        watched: Rc<WatchedConnection>,
-    ) -> Registration {
+    pub(crate) fn register(&self, worker: &Rc<Worker>, watched: Rc<WatchedConnection>) -> Registration {
         worker.statistics().connections_accepted.add(1);
         self.add(worker, Some(watched))
     }
@@ -200,10 +193,7 @@ impl Connections {
         let number = self.next.get();
         self.next.set(number.wrapping_add(1));
         self.open.borrow_mut().insert(number, watched);
-        Registration {
-            worker: Rc::clone(worker),
-            number,
-        }
+        Registration { worker: Rc::clone(worker), number }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -213,11 +203,7 @@ impl Connections {
     /// Closes connections that have timed out; returns their number.
     pub(crate) fn check(&self, now: u32) -> u64 {
         let open = self.open.borrow();
-        let timed_out = open
-            .values()
-            .flatten()
-            .filter(|watched| watched.check(now))
-            .count();
+        let timed_out = open.values().flatten().filter(|watched| watched.check(now)).count();
         u64::try_from(timed_out).unwrap_or(0)
     }
 

@@ -36,11 +36,7 @@ impl ConfiguredAddresses {
     /// addresses.
     ///
     /// Blocks if the system has to resolve a name.
-    pub(crate) fn find(
-        &self,
-        known: Option<&Endpoint>,
-        peers: &[String],
-    ) -> Result<AdvertisedAddresses, Error> {
+    pub(crate) fn find(&self, known: Option<&Endpoint>, peers: &[String]) -> Result<AdvertisedAddresses, Error> {
         let advertise = match (&self.advertise, known) {
             (Some(configured), _) => configured.clone(),
             (None, Some(known)) if !is_lost(known) => known.clone(),
@@ -52,10 +48,7 @@ impl ConfiguredAddresses {
             Some(address) => address,
             None => address_of(&advertise)?,
         };
-        Ok(AdvertisedAddresses {
-            advertise,
-            instances,
-        })
+        Ok(AdvertisedAddresses { advertise, instances })
     }
 
     /// The new addresses of a node that was reached at `current`, if they have changed.
@@ -104,16 +97,9 @@ fn wildcard(address: IpAddr) -> IpAddr {
 /// This machine's address on the route to the cluster, with the default port.
 fn first_endpoint(peers: &[String]) -> Result<Endpoint, Error> {
     let fallback = PROBE_TARGETS.map(str::to_owned);
-    let targets = if peers.is_empty() {
-        &fallback[..]
-    } else {
-        peers
-    };
+    let targets = if peers.is_empty() { &fallback[..] } else { peers };
     local_ip_for_any(targets.iter().map(String::as_str))
-        .map(|address| Endpoint {
-            host: address.to_string(),
-            port: DEFAULT_API_PORT,
-        })
+        .map(|address| Endpoint { host: address.to_string(), port: DEFAULT_API_PORT })
         .ok_or_else(|| Error::new("find this machine's address", Reason::NoNetwork))
 }
 
@@ -124,10 +110,7 @@ fn local_endpoint(known: &Endpoint, peers: &[String]) -> Option<Endpoint> {
     let others = peers.iter().map(String::as_str);
     let others = others.filter(|target| strip_scheme(target) != known_text);
     let targets = others.chain([known_text.as_str(), PROBE_TARGETS[0]]);
-    local_ip_for_any(targets).map(|address| Endpoint {
-        host: address.to_string(),
-        port: known.port,
-    })
+    local_ip_for_any(targets).map(|address| Endpoint { host: address.to_string(), port: known.port })
 }
 
 fn local_ip_for_any<'a>(mut targets: impl Iterator<Item = &'a str>) -> Option<IpAddr> {
@@ -174,10 +157,7 @@ fn address_of(endpoint: &Endpoint) -> Result<IpAddr, Error> {
 
 /// This machine's addresses on its default routes, IPv4 first.
 pub fn outgoing_addresses() -> Vec<IpAddr> {
-    PROBE_TARGETS
-        .iter()
-        .filter_map(|target| local_ip_for(target).ok())
-        .collect()
+    PROBE_TARGETS.iter().filter_map(|target| local_ip_for(target).ok()).collect()
 }
 
 #[cfg(test)]
@@ -194,10 +174,7 @@ mod tests {
 
     fn advertised(advertise: &str) -> AdvertisedAddresses {
         let advertise = endpoint(advertise);
-        AdvertisedAddresses {
-            instances: advertise.host.parse().unwrap(),
-            advertise,
-        }
+        AdvertisedAddresses { instances: advertise.host.parse().unwrap(), advertise }
     }
 
     #[test]
@@ -213,21 +190,14 @@ mod tests {
 
         // The machine was elsewhere, and has its home address again.
         let other = advertised("127.0.0.8:4999");
-        assert_eq!(
-            configured.detect_change(&known, &other, &peers),
-            Some(found)
-        );
+        assert_eq!(configured.detect_change(&known, &other, &peers), Some(found));
     }
 
     #[test]
     fn lost_address_is_detected_again_from_the_route_to_the_cluster() {
         let peers = [format!("https://{LOST}"), CLUSTER.to_owned()];
 
-        let moved = ConfiguredAddresses::default().detect_change(
-            &endpoint(LOST),
-            &advertised(LOST),
-            &peers,
-        );
+        let moved = ConfiguredAddresses::default().detect_change(&endpoint(LOST), &advertised(LOST), &peers);
 
         assert_eq!(moved, Some(advertised("127.0.0.1:4999")));
     }
@@ -235,22 +205,11 @@ mod tests {
     #[test]
     fn configured_addresses_are_never_replaced() {
         let peers = [CLUSTER.to_owned()];
-        let configured = ConfiguredAddresses {
-            advertise: Some(endpoint(LOST)),
-            instance_address: None,
-        };
-        assert_eq!(
-            configured.detect_change(&endpoint(LOST), &advertised(LOST), &peers),
-            None
-        );
+        let configured = ConfiguredAddresses { advertise: Some(endpoint(LOST)), instance_address: None };
+        assert_eq!(configured.detect_change(&endpoint(LOST), &advertised(LOST), &peers), None);
 
-        let configured = ConfiguredAddresses {
-            advertise: None,
-            instance_address: Some("192.0.2.7".parse().unwrap()),
-        };
-        let moved = configured
-            .detect_change(&endpoint(LOST), &advertised(LOST), &peers)
-            .unwrap();
+        let configured = ConfiguredAddresses { advertise: None, instance_address: Some("192.0.2.7".parse().unwrap()) };
+        let moved = configured.detect_change(&endpoint(LOST), &advertised(LOST), &peers).unwrap();
         assert_eq!(moved.advertise, endpoint("127.0.0.1:4999"));
         assert_eq!(moved.instances, advertised(LOST).instances);
     }

@@ -72,18 +72,11 @@ impl AddressWatcher {
 
     /// Returns whether the machine lacks one of its addresses, and its new ones if it has moved.
     async fn check(&self) -> (bool, Option<AdvertisedAddresses>) {
-        let (configured, original, current) = (
-            self.configured.clone(),
-            self.original.clone(),
-            self.current.clone(),
-        );
+        let (configured, original, current) = (self.configured.clone(), self.original.clone(), self.current.clone());
         let pacemakers = self.membership.client.endpoints();
         // Resolving a name may block.
         let task = host::spawn_blocking(move || {
-            (
-                current.is_lost(),
-                configured.detect_change(&original, &current, &pacemakers),
-            )
+            (current.is_lost(), configured.detect_change(&original, &current, &pacemakers))
         });
         match task.await {
             Ok(found) => found,
@@ -95,10 +88,7 @@ impl AddressWatcher {
     }
 
     fn move_to(&mut self, addresses: AdvertisedAddresses) {
-        let (api, address) = (
-            format!("https://{}", addresses.advertise),
-            addresses.instances,
-        );
+        let (api, address) = (format!("https://{}", addresses.advertise), addresses.instances);
         tracing::warn!(
             from = %self.current.advertise,
             to = %addresses.advertise,
@@ -110,10 +100,7 @@ impl AddressWatcher {
         // even by the same one, makes the client reconnect.
         let identity = membership.tls.identity();
         if let Err(error) = membership.tls.replace((*identity).clone()) {
-            tracing::error!(
-                error = error_chain(&error),
-                "could not reset the connections to the cluster"
-            );
+            tracing::error!(error = error_chain(&error), "could not reset the connections to the cluster");
         }
         let previous = format!("https://{}", self.current.advertise);
         if let Some(heart) = &self.instance_address {
@@ -133,10 +120,7 @@ impl AddressWatcher {
         if self.configured.advertise.is_none()
             && let Err(error) = membership.directory.save_endpoint(&addresses.advertise)
         {
-            tracing::error!(
-                error = error_chain(&error),
-                "could not save this node's new address"
-            );
+            tracing::error!(error = error_chain(&error), "could not save this node's new address");
         }
         self.current = addresses;
     }

@@ -26,17 +26,9 @@ pub(crate) struct ClockDifference {
 
 impl ClockDifference {
     /// Measures the difference periodically until `shutdown`.
-    pub(crate) async fn follow(
-        self,
-        client: Client,
-        shutdown: CancellationToken,
-    ) -> Result<(), Infallible> {
+    pub(crate) async fn follow(self, client: Client, shutdown: CancellationToken) -> Result<(), Infallible> {
         let mut interval = host::ticker(CLOCK_INTERVAL.duration());
-        while shutdown
-            .run_until_cancelled(interval.tick())
-            .await
-            .is_some()
-        {
+        while shutdown.run_until_cancelled(interval.tick()).await.is_some() {
             if let Some(compared) = shutdown.run_until_cancelled(self.compare(&client)).await {
                 self.ahead_ms.send_replace(compared);
             }
@@ -71,10 +63,7 @@ impl ClockDifference {
             return String::new();
         };
         let sign = if ahead_ms < 0 { "-" } else { "" };
-        let (seconds, rest) = (
-            ahead_ms.unsigned_abs() / 1000,
-            ahead_ms.unsigned_abs() % 1000,
-        );
+        let (seconds, rest) = (ahead_ms.unsigned_abs() / 1000, ahead_ms.unsigned_abs() % 1000);
         format!(
             "# HELP pm_clock_difference_seconds This machine's clock minus the leader's clock.\n\
              # TYPE pm_clock_difference_seconds gauge\n\

@@ -27,11 +27,7 @@ impl LockedDirectory {
     pub(crate) fn lock(path: &Path) -> Result<Self, Error> {
         let wrap = |error: std::io::Error| Error::new(action(path), error);
         if !path.exists() {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(path)
-                .map_err(wrap)?;
+            DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(wrap)?;
         }
         Self::lock_existing(path)
     }
@@ -44,11 +40,7 @@ impl LockedDirectory {
         if !is_ours(&path) && !is_empty(&path) {
             return Err(Error::new(operation, Reason::ForeignDirectory));
         }
-        let mut lock = host::write_in_place()
-            .read(true)
-            .mode(0o600)
-            .open(path.join("lock"))
-            .map_err(wrap)?;
+        let mut lock = host::write_in_place().read(true).mode(0o600).open(path.join("lock")).map_err(wrap)?;
         if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
             let mut holder = String::new();
             lock.read_to_string(&mut holder).map_err(wrap)?;
@@ -56,10 +48,7 @@ impl LockedDirectory {
                 "" => "another process".to_owned(),
                 holder => format!("process {holder}"),
             };
-            return Err(Error::new(
-                operation,
-                Reason::DirectoryInUse { holder, path },
-            ));
+            return Err(Error::new(operation, Reason::DirectoryInUse { holder, path }));
         }
         lock.set_len(0)
             .and_then(|()| lock.rewind())
@@ -93,9 +82,7 @@ impl LockedDirectory {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Error::new(action(), error)),
         }
-        serde_json::from_slice(&bytes)
-            .map(Some)
-            .map_err(|error| Error::new(action(), Reason::Damaged(error)))
+        serde_json::from_slice(&bytes).map(Some).map_err(|error| Error::new(action(), Reason::Damaged(error)))
     }
 
     /// Replaces a file in the directory; only the owner can read it.
@@ -105,15 +92,13 @@ impl LockedDirectory {
             let action = format!("write {}", path.display());
             Error::new(action, std::io::Error::from(error))
         })?;
-        host::write_private(&path, &bytes)
-            .map_err(|error| Error::new(format!("write {}", path.display()), error))
+        host::write_private(&path, &bytes).map_err(|error| Error::new(format!("write {}", path.display()), error))
     }
 
     /// Removes a file from the directory, if it exists.
     pub(crate) fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path.join(name);
-        host::remove_file_if_present(&path)
-            .map_err(|error| Error::new(format!("remove {}", path.display()), error))
+        host::remove_file_if_present(&path).map_err(|error| Error::new(format!("remove {}", path.display()), error))
     }
 }
 
@@ -123,22 +108,13 @@ fn action(path: &Path) -> String {
 
 /// True if a `pm dev`, a `pm agent` or a standalone heart has used the directory before.
 fn is_ours(path: &Path) -> bool {
-    [
-        "secrets.json",
-        "node.json",
-        "lock",
-        "heart/lock",
-        "heart/instances",
-    ]
-    .iter()
-    .any(|name| path.join(name).exists())
+    ["secrets.json", "node.json", "lock", "heart/lock", "heart/instances"].iter().any(|name| path.join(name).exists())
 }
 
 /// True if the directory contains nothing, or only what `mkfs` creates on a new disk.
 fn is_empty(path: &Path) -> bool {
-    let is_made_by_mkfs = |entry: std::io::Result<fs::DirEntry>| {
-        entry.is_ok_and(|entry| entry.file_name() == "lost+found")
-    };
+    let is_made_by_mkfs =
+        |entry: std::io::Result<fs::DirEntry>| entry.is_ok_and(|entry| entry.file_name() == "lost+found");
     fs::read_dir(path).is_ok_and(|mut entries| entries.all(is_made_by_mkfs))
 }
 
@@ -157,10 +133,7 @@ mod tests {
         let refused = LockedDirectory::lock(&path).unwrap_err();
 
         let holder = format!("process {}", std::process::id());
-        assert!(
-            matches!(&refused.reason, Reason::DirectoryInUse { holder: by, .. } if *by == holder),
-            "{refused:?}"
-        );
+        assert!(matches!(&refused.reason, Reason::DirectoryInUse { holder: by, .. } if *by == holder), "{refused:?}");
         drop(lock);
         assert!(LockedDirectory::lock(&path).is_ok());
     }

@@ -151,19 +151,13 @@ pub enum Reason {
 
 impl Error {
     pub(crate) fn new(action: impl Into<String>, reason: impl Into<Reason>) -> Self {
-        Self {
-            action: action.into(),
-            reason: reason.into(),
-        }
+        Self { action: action.into(), reason: reason.into() }
     }
 
     /// An error for an invalid setting.
     pub(crate) fn setting(setting: &'static str, rule: impl Into<String>) -> Self {
         let rule = rule.into();
-        Self::new(
-            "use the settings of this node",
-            Reason::Setting { setting, rule },
-        )
+        Self::new("use the settings of this node", Reason::Setting { setting, rule })
     }
 }
 

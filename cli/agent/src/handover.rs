@@ -31,17 +31,11 @@ pub struct HeldListeners {
 /// If the system does not allow it, or another process already holds them.
 pub fn hold(data: &Path, agent: u32, ports: &[u16]) -> io::Result<HeldListeners> {
     let listeners = host::listeners_of(agent, |address| ports.contains(&address.port()))?;
-    let mut lock = File::options()
-        .create(true)
-        .append(true)
-        .open(data.join(FILE))?;
+    let mut lock = File::options().create(true).append(true).open(data.join(FILE))?;
     lock.try_lock()?;
     lock.set_len(0)?;
     write!(lock, "{}", std::process::id())?;
-    Ok(HeldListeners {
-        _listeners: listeners,
-        _lock: lock,
-    })
+    Ok(HeldListeners { _listeners: listeners, _lock: lock })
 }
 
 /// The process that holds the listeners of the previous agent, if there is one.
@@ -65,7 +59,11 @@ impl StoredListeners {
             sd_notify::notify(&[NotifyState::FdStoreRemove, NAME])?;
             Ok(listeners.collect())
         });
-        Self(claimed.inspect_err(|error| tracing::warn!(%error, "could not take over the listeners from systemd")).unwrap_or_default())
+        Self(
+            claimed
+                .inspect_err(|error| tracing::warn!(%error, "could not take over the listeners from systemd"))
+                .unwrap_or_default(),
+        )
     }
 
     /// This process, if it has any.
@@ -77,12 +75,10 @@ impl StoredListeners {
     pub(crate) fn replace(self, ports: &[u16]) {
         let store = || {
             self.0.into_iter().try_for_each(nix::unistd::close)?;
-            let listeners = host::listeners_of(std::process::id(), |address| {
-                ports.contains(&address.port())
-            })?;
-            listeners.iter().try_for_each(|one| {
-                sd_notify::notify_with_fds(&[NotifyState::FdStore, NAME], &[one.as_fd()])
-            })
+            let listeners = host::listeners_of(std::process::id(), |address| ports.contains(&address.port()))?;
+            listeners
+                .iter()
+                .try_for_each(|one| sd_notify::notify_with_fds(&[NotifyState::FdStore, NAME], &[one.as_fd()]))
         };
         if std::env::var_os("NOTIFY_SOCKET").is_some()
             && let Err(error) = store()

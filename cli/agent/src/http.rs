@@ -105,9 +105,7 @@ impl ServedRoutes {
         }
         let routes = self.roles.iter().map(|role| role.routes.clone());
         // Adding the fallback copies all routes, so it must not happen for each request.
-        self.routes = routes
-            .fold(Router::new(), Router::merge)
-            .fallback(return_unrouted);
+        self.routes = routes.fold(Router::new(), Router::merge).fallback(return_unrouted);
     }
 }
 
@@ -121,20 +119,13 @@ impl Port {
             expected: roles.to_vec(),
             ..ServedRoutes::default()
         };
-        Self {
-            served: watch::Sender::new(served),
-        }
+        Self { served: watch::Sender::new(served) }
     }
 
     /// Adds a role that has started.
     pub(crate) fn add(&self, role: &'static str, routes: Router, metrics: Metrics) {
-        let started = Role {
-            name: role,
-            routes,
-            metrics,
-        };
-        self.served
-            .send_modify(|served| served.change(role, Some(started)));
+        let started = Role { name: role, routes, metrics };
+        self.served.send_modify(|served| served.change(role, Some(started)));
     }
 
     /// Removes a role that has failed and will be restarted.
@@ -144,8 +135,7 @@ impl Port {
 
     /// Adds metrics of the machine.
     pub(crate) fn add_metrics(&self, metrics: Metrics) {
-        self.served
-            .send_modify(|served| served.machine.push(metrics));
+        self.served.send_modify(|served| served.machine.push(metrics));
     }
 
     /// Makes `/readyz` wait for [`ready`](Self::ready), because more must happen than starting the roles.
@@ -167,31 +157,18 @@ impl Port {
         machine: Machine,
         shutdown: CancellationToken,
     ) -> Result<(), Infallible> {
-        let Machine {
-            tls,
-            pacemakers,
-            data,
-            statistics,
-            gate,
-        } = machine;
+        let Machine { tls, pacemakers, data, statistics, gate } = machine;
         let readers = Readers::new(pacemakers, tls.clone());
         let node_tls = tls.clone();
         let for_pacemakers = statistics::routes(statistics).merge(disk::routes(data.clone()));
-        self.add_metrics(Arc::new(move |_| {
-            machine::metrics(&data, node_tls.as_ref())
-        }));
+        self.add_metrics(Arc::new(move |_| machine::metrics(&data, node_tls.as_ref())));
         let (health, metrics, ready_port, rest) = (self.clone(), self.clone(), self.clone(), self);
         let routes = Router::new()
             .route("/healthz", get(move || async move { health.health() }))
-            .route(
-                READYZ,
-                get(move |request: Request| async move { ready_port.readiness(request).await }),
-            )
+            .route(READYZ, get(move |request: Request| async move { ready_port.readiness(request).await }))
             .route(
                 "/metrics",
-                get(move |headers: HeaderMap| async move {
-                    metrics.metrics(readers.access_for(&headers).await)
-                }),
+                get(move |headers: HeaderMap| async move { metrics.metrics(readers.access_for(&headers).await) }),
             )
             .merge(for_pacemakers.route_layer(from_fn_with_state(gate, authorize)))
             .fallback(move |request: Request| async move { rest.dispatch(request).await });
@@ -203,11 +180,7 @@ impl Port {
         let served = self.served.borrow();
         let running: Vec<&str> = served.roles.iter().map(|role| role.name).collect();
         let starting = [&served.expected[..], &served.missing].concat();
-        let status = if starting.is_empty() {
-            StatusCode::OK
-        } else {
-            StatusCode::SERVICE_UNAVAILABLE
-        };
+        let status = if starting.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         let body = serde_json::json!({ "running": running, "starting": starting });
         (status, Json(body)).into_response()
     }
@@ -255,8 +228,7 @@ impl Port {
                 Some(returned) if !served.expected.is_empty() => request = returned,
                 Some(_) if !served.missing.is_empty() => return starting(&path),
                 Some(returned) => {
-                    return pacemaker::not_found_page(&returned)
-                        .unwrap_or_else(|| not_found(&path));
+                    return pacemaker::not_found_page(&returned).unwrap_or_else(|| not_found(&path));
                 }
                 None => return not_found(&path),
             }
@@ -277,8 +249,7 @@ async fn authorize(State(gate): State<Gate>, request: Request, next: Next) -> Re
         StatusCode::UNAUTHORIZED,
         "unauthorized",
         "A valid bearer token or a pacemaker's certificate is needed.",
-        "to read a node's figures, ask a pacemaker at /v1/statistics or /v1/cluster/disks"
-            .to_owned(),
+        "to read a node's figures, ask a pacemaker at /v1/statistics or /v1/cluster/disks".to_owned(),
     )
 }
 
@@ -314,10 +285,7 @@ fn not_found(path: &str) -> Response {
 fn problem(status: StatusCode, code: &str, title: &str, detail: String) -> Response {
     let body = Problem::new(status.as_u16(), code, title, detail);
     let mut response = (status, Json(body)).into_response();
-    response.headers_mut().insert(
-        header::CONTENT_TYPE,
-        header::HeaderValue::from_static(PROBLEM_CONTENT_TYPE),
-    );
+    response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(PROBLEM_CONTENT_TYPE));
     response
 }
 

@@ -44,9 +44,7 @@ pub async fn run(
     settings: &NodeSettings,
     overrides: &NodeSettings,
 ) -> Result<NodeIdentity, Error> {
-    let token: JoinToken = text
-        .parse()
-        .map_err(|error| Error::new(ACTION, Reason::Token(error)))?;
+    let token: JoinToken = text.parse().map_err(|error| Error::new(ACTION, Reason::Token(error)))?;
     let mut plan = NodePlan::new(settings.clone(), &token.endpoints)?;
     let _port = bind(plan.listen)?;
     let mut record = directory.record()?;
@@ -61,10 +59,7 @@ pub async fn run(
         }
     }
     let (identity, answer) = joined.map_err(|error| {
-        let reason = Reason::Join {
-            endpoints: token.endpoints,
-            source: Box::new(error),
-        };
+        let reason = Reason::Join { endpoints: token.endpoints, source: Box::new(error) };
         Error::new(ACTION, reason)
     })?;
     record.node = Some(identity.node);

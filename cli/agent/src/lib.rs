@@ -46,15 +46,12 @@ pub use error::{Error, Reason};
 pub use http::Port;
 pub use join::run as join;
 pub use node::{NodeOptions, RunningNode};
-pub use node_directory::{
-    InitialSettings, NodeAddresses, NodeDirectory, NodeRecord, running_node, stored_node,
-};
+pub use node_directory::{InitialSettings, NodeAddresses, NodeDirectory, NodeRecord, running_node, stored_node};
 pub use plan::NodePlan;
 pub use restore::{BackupInput, restore};
 pub use roles::Roles;
 pub use run::run;
 pub use secret::random_text;
 pub use settings::{
-    DEFAULT_API_PORT, DefaultLimit, Endpoint, HostDirectory, NodeSettings, NodeTag, PortRange,
-    UserRange,
+    DEFAULT_API_PORT, DefaultLimit, Endpoint, HostDirectory, NodeSettings, NodeTag, PortRange, UserRange,
 };

@@ -69,20 +69,14 @@ impl Membership {
     }
 
     /// Adds new programs to the description of a node with a heart.
-    pub(crate) async fn follow_programs(
-        self,
-        settings: heart::config::SandboxSettings,
-    ) -> Result<(), Infallible> {
+    pub(crate) async fn follow_programs(self, settings: heart::config::SandboxSettings) -> Result<(), Infallible> {
         let mut known = self.description.borrow().runtimes.clone();
         while let Some(found) = self
             .shutdown
-            .run_until_cancelled(crate::programs::next_change(&known, || {
-                heart::runtimes::offered(&settings)
-            }))
+            .run_until_cancelled(crate::programs::next_change(&known, || heart::runtimes::offered(&settings)))
             .await
         {
-            self.description
-                .send_modify(|description| description.runtimes.clone_from(&found));
+            self.description.send_modify(|description| description.runtimes.clone_from(&found));
             known = found;
         }
         Ok(())
@@ -119,17 +113,11 @@ impl Membership {
                     }
                 }
                 Err(error) if has_warned => {
-                    tracing::debug!(
-                        error = error_chain(&error),
-                        "the cluster refused to register this node"
-                    );
+                    tracing::debug!(error = error_chain(&error), "the cluster refused to register this node");
                 }
                 Err(error) => {
                     has_warned = true;
-                    tracing::warn!(
-                        error = error_chain(&error),
-                        "the cluster refused to register this node: retrying"
-                    );
+                    tracing::warn!(error = error_chain(&error), "the cluster refused to register this node: retrying");
                 }
             }
         }
@@ -161,10 +149,7 @@ impl Membership {
                     );
                 }
                 Err(error) => {
-                    tracing::debug!(
-                        error = error_chain(&error),
-                        "could not update the list of pacemakers"
-                    );
+                    tracing::debug!(error = error_chain(&error), "could not update the list of pacemakers");
                 }
             }
         }
@@ -186,16 +171,10 @@ impl Membership {
         if found.is_empty() || found == known {
             return;
         }
-        tracing::info!(
-            pacemakers = found.join(" "),
-            "the list of pacemakers has changed"
-        );
+        tracing::info!(pacemakers = found.join(" "), "the list of pacemakers has changed");
         self.client.set_endpoints(found.clone());
         if let Err(error) = self.directory.save_pacemakers(&found) {
-            tracing::warn!(
-                error = error_chain(&error),
-                "could not save the list of pacemakers for the next start"
-            );
+            tracing::warn!(error = error_chain(&error), "could not save the list of pacemakers for the next start");
         }
     }
 
@@ -261,20 +240,10 @@ impl Membership {
         let current = self.tls.identity();
         let key = NodeKey::from_pem(&current.key).map_err(|error| error_chain(&error))?;
         let request = key.signing_request().map_err(|error| error_chain(&error))?;
-        let answer = self
-            .client
-            .renew_certificate(&request)
-            .await
+        let answer = self.client.renew_certificate(&request).await.map_err(|error| error_chain(&error))?;
+        let identity = NodeIdentity::new(answer.certificate, current.key.clone(), current.authority.clone())
             .map_err(|error| error_chain(&error))?;
-        let identity = NodeIdentity::new(
-            answer.certificate,
-            current.key.clone(),
-            current.authority.clone(),
-        )
-        .map_err(|error| error_chain(&error))?;
-        self.tls
-            .replace(identity.clone())
-            .map_err(|error| error_chain(&error))?;
+        self.tls.replace(identity.clone()).map_err(|error| error_chain(&error))?;
         self.set_pacemakers(answer.pacemakers);
         let directory = Arc::clone(&self.directory);
         host::spawn_blocking(move || directory.save_identity(&identity, None))
@@ -291,24 +260,15 @@ impl Membership {
 /// A pacemaker can do this alone: after a night without power, all certificates may have expired, and one node must be
 /// the first.
 pub(crate) fn renew_locally(directory: &NodeDirectory, tls: &Tls) -> Result<bool, String> {
-    let Some(authority) = Authority::load(&directory.tls()).map_err(|error| error_chain(&error))?
-    else {
+    let Some(authority) = Authority::load(&directory.tls()).map_err(|error| error_chain(&error))? else {
         return Ok(false);
     };
     let current = tls.identity();
-    let subject = Subject {
-        cluster: current.cluster.clone(),
-        node: current.node,
-        roles: current.roles.clone(),
-    };
+    let subject = Subject { cluster: current.cluster.clone(), node: current.node, roles: current.roles.clone() };
     // Valid for as long as the current certificate.
     let lifetime = Span(tls.expires().since(tls.renew_at()).0.saturating_mul(2));
-    let identity = authority
-        .reissue(&current.key, &subject, now(), lifetime)
-        .map_err(|error| error_chain(&error))?;
-    directory
-        .save_identity(&identity, None)
-        .map_err(|error| error_chain(&error))?;
+    let identity = authority.reissue(&current.key, &subject, now(), lifetime).map_err(|error| error_chain(&error))?;
+    directory.save_identity(&identity, None).map_err(|error| error_chain(&error))?;
     tls.replace(identity).map_err(|error| error_chain(&error))?;
     Ok(true)
 }

@@ -86,16 +86,12 @@ impl RunningNode {
         let NodeOptions { settings, manual } = options;
         let stored = handover::StoredListeners::claim();
         let plan = plan(&directory, &identity, settings)?;
-        let tls = Tls::new(identity)
-            .map_err(|error| Error::new("use the node's identity", Reason::Identity(error)))?;
+        let tls = Tls::new(identity).map_err(|error| Error::new("use the node's identity", Reason::Identity(error)))?;
         renew_if_due(&directory, &tls);
         let listener = bind(plan.listen)?;
         let pacemakers = pacemakers(&directory, &plan)?;
         let client = Client::with_tls(&pacemakers, &tls).map_err(|error| {
-            let reason = Reason::Api {
-                url: pacemakers.join(", "),
-                source: Box::new(error),
-            };
+            let reason = Reason::Api { url: pacemakers.join(", "), source: Box::new(error) };
             Error::new("reach the pacemakers", reason)
         })?;
         let names: Vec<&'static str> = plan.roles.iter().map(|role| role_name(*role)).collect();
@@ -107,16 +103,10 @@ impl RunningNode {
             plan,
             tls,
             client,
-            program: std::env::current_exe()
-                .map_err(|error| Error::new("find the pm executable", error))?,
+            program: std::env::current_exe().map_err(|error| Error::new("find the pm executable", error))?,
             instance_address: None,
             manual,
-            starter: Starter {
-                port: Port::expecting(&names),
-                statistics,
-                roles,
-                shutdown,
-            },
+            starter: Starter { port: Port::expecting(&names), statistics, roles, shutdown },
         };
         start.serve(listener);
         start.all(stored).await?;
@@ -137,10 +127,7 @@ impl Start<'_> {
         };
         let collector = starter.statistics.clone().run(starter.shutdown.clone());
         starter.roles.watch("statistics", host::spawn(collector));
-        let server = starter
-            .port
-            .clone()
-            .serve(listener, machine, starter.shutdown.clone());
+        let server = starter.port.clone().serve(listener, machine, starter.shutdown.clone());
         starter.roles.watch("API", host::spawn(server));
     }
 
@@ -191,11 +178,7 @@ impl Start<'_> {
     }
 
     async fn router(&mut self, holder: Option<u32>) -> Result<(), Error> {
-        let mut config = router::Config::new(
-            self.identity.node,
-            self.directory.role("router"),
-            self.client.clone(),
-        );
+        let mut config = router::Config::new(self.identity.node, self.directory.role("router"), self.client.clone());
         config.cluster.clone_from(&self.identity.cluster);
         config.listen = self.plan.router;
         config.https = self.plan.https;
@@ -203,15 +186,8 @@ impl Start<'_> {
         config.trusted_clients = self.plan.trusted_clients.clone();
         config.access_log = self.plan.access_log;
         config.drain_limit = ROUTER_DRAIN_LIMIT;
-        config.api = Some(
-            api_proxy::open(
-                &self.client,
-                Some(&self.tls),
-                &self.plan.trusted_clients,
-                self.starter.roles,
-            )
-            .await?,
-        );
+        config.api =
+            Some(api_proxy::open(&self.client, Some(&self.tls), &self.plan.trusted_clients, self.starter.roles).await?);
         self.starter.router(config).await
     }
 
@@ -286,11 +262,7 @@ impl Start<'_> {
         if self.plan.roles.contains(&Role::Heart) {
             roles.watch(
                 "search for programs",
-                host::spawn(
-                    membership
-                        .clone()
-                        .follow_programs(self.plan.sandboxes.clone()),
-                ),
+                host::spawn(membership.clone().follow_programs(self.plan.sandboxes.clone())),
             );
         }
         let following = membership.follow_pacemakers();
@@ -305,24 +277,14 @@ impl Start<'_> {
     }
 
     fn running(self) -> Result<RunningNode, Error> {
-        let router = self
-            .plan
-            .roles
-            .contains(&Role::Router)
-            .then(|| format!("http://{}", local_address(self.plan.router)));
-        let addresses = NodeAddresses {
-            node: self.identity.node,
-            api: self.plan.api(),
-            router,
-            pid: std::process::id(),
-        };
+        let router =
+            self.plan.roles.contains(&Role::Router).then(|| format!("http://{}", local_address(self.plan.router)));
+        let addresses =
+            NodeAddresses { node: self.identity.node, api: self.plan.api(), router, pid: std::process::id() };
         // This must come last: programs that wait for this file expect everything else to be done.
         if let Err(error) = self.directory.save_addresses(&addresses) {
             // The node must keep serving even if the disk is full.
-            tracing::error!(
-                error = error_chain(&error),
-                "could not save the addresses that this node listens on"
-            );
+            tracing::error!(error = error_chain(&error), "could not save the addresses that this node listens on");
         }
         Ok(RunningNode {
             addresses,
@@ -354,20 +316,11 @@ fn renew_if_due(directory: &NodeDirectory, tls: &Tls) {
 }
 
 /// Returns the node's plan; refuses roles that its certificate does not allow before anything starts.
-fn plan(
-    directory: &NodeDirectory,
-    identity: &NodeIdentity,
-    mut settings: NodeSettings,
-) -> Result<NodePlan, Error> {
+fn plan(directory: &NodeDirectory, identity: &NodeIdentity, mut settings: NodeSettings) -> Result<NodePlan, Error> {
     let granted = &identity.roles;
-    let wanted = settings
-        .roles
-        .get_or_insert_with(|| granted.iter().copied().collect());
+    let wanted = settings.roles.get_or_insert_with(|| granted.iter().copied().collect());
     if let Some(role) = wanted.iter().find(|role| !granted.contains(role)) {
-        let reason = Reason::RoleNotGranted {
-            role: *role,
-            granted: granted.iter().copied().collect(),
-        };
+        let reason = Reason::RoleNotGranted { role: *role, granted: granted.iter().copied().collect() };
         return Err(Error::new("start this node", reason));
     }
     let mut record = directory.record()?;
@@ -376,10 +329,7 @@ fn plan(
         record.found = plan.detected_address();
         if let Err(error) = directory.save_record(&record) {
             // The node must keep serving even if the disk is full.
-            tracing::error!(
-                error = error_chain(&error),
-                "could not save this node's address"
-            );
+            tracing::error!(error = error_chain(&error), "could not save this node's address");
         }
     }
     Ok(plan)
@@ -395,10 +345,7 @@ fn pacemakers(directory: &NodeDirectory, plan: &NodePlan) -> Result<Vec<String>,
     }
     if known.is_empty() {
         let path = directory.path().join(PACEMAKERS_FILE);
-        return Err(Error::new(
-            "find the pacemakers",
-            Reason::NoPacemakers { path },
-        ));
+        return Err(Error::new("find the pacemakers", Reason::NoPacemakers { path }));
     }
     Ok(known)
 }
@@ -408,10 +355,7 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
     let bound = host::port::listen_on(address).and_then(TcpListener::from_std);
     bound.map_err(|error| {
         let reason = if error.kind() == std::io::ErrorKind::AddrInUse {
-            Reason::PortInUse {
-                port: address.port(),
-                settings: &["advertise", "listen"],
-            }
+            Reason::PortInUse { port: address.port(), settings: &["advertise", "listen"] }
         } else {
             Reason::Listen(error)
         };

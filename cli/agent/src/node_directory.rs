@@ -61,11 +61,7 @@ pub struct NodeRecord {
 impl NodeRecord {
     /// Saves the flags, except for secrets and the data directory, and the node's address if it was detected.
     pub fn remember(&mut self, given: NodeSettings, plan: &NodePlan) {
-        self.given = NodeSettings {
-            data_dir: None,
-            join: None,
-            ..given
-        };
+        self.given = NodeSettings { data_dir: None, join: None, ..given };
         self.found = plan.detected_address();
     }
 }
@@ -122,16 +118,11 @@ pub fn running_node(path: &Path) -> Result<(NodeIdentity, NodeAddresses), Error>
     let action = format!("ask the agent with the data directory {}", path.display());
     let addresses = path.join(ADDRESSES_FILE);
     let text = fs::read(&addresses).map_err(|error| Error::new(action.clone(), error))?;
-    let addresses = serde_json::from_slice(&text)
-        .map_err(|error| Error::new(action.clone(), std::io::Error::from(error)))?;
+    let addresses =
+        serde_json::from_slice(&text).map_err(|error| Error::new(action.clone(), std::io::Error::from(error)))?;
     let identity = NodeIdentity::load(&path.join("tls"))
         .map_err(|error| Error::new(action.clone(), Reason::DamagedIdentity(error)))?;
-    let not_found = || {
-        Error::new(
-            action.clone(),
-            std::io::Error::from(std::io::ErrorKind::NotFound),
-        )
-    };
+    let not_found = || Error::new(action.clone(), std::io::Error::from(std::io::ErrorKind::NotFound));
     Ok((identity.ok_or_else(not_found)?, addresses))
 }
 
@@ -150,8 +141,7 @@ fn refuse_dev_directory(path: &Path) -> Result<(), Error> {
 pub fn stored_node(path: &Path) -> Result<Option<(NodeIdentity, NodeRecord)>, Error> {
     let action = || format!("read the data directory {}", path.display());
     let identity = NodeIdentity::load(&path.join("tls"));
-    let identity =
-        identity.map_err(|error| Error::new(action(), Reason::DamagedIdentity(error)))?;
+    let identity = identity.map_err(|error| Error::new(action(), Reason::DamagedIdentity(error)))?;
     let Some(identity) = identity else {
         return Ok(None);
     };
@@ -193,10 +183,7 @@ impl NodeDirectory {
         if let Some(record) = self.read(NODE_FILE)? {
             return Ok(record);
         }
-        let record = NodeRecord {
-            key: random_text()?,
-            ..NodeRecord::default()
-        };
+        let record = NodeRecord { key: random_text()?, ..NodeRecord::default() };
         self.save_record(&record)?;
         Ok(record)
     }
@@ -225,11 +212,7 @@ impl NodeDirectory {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn save_identity(
-        &self,
-        identity: &NodeIdentity,
-        authority_key: Option<&str>,
-    ) -> Result<(), Error> {
+    pub fn save_identity(&self, identity: &NodeIdentity, authority_key: Option<&str>) -> Result<(), Error> {
         let path = self.tls();
         if let Some(key) = authority_key {
             let file = path.join(AUTHORITY_KEY_FILE);
@@ -282,10 +265,7 @@ impl NodeDirectory {
     /// Saves the node's new address for other programs on this machine; its home address stays the same.
     pub(crate) fn save_endpoint(&self, found: &Endpoint) -> Result<(), Error> {
         if let Some(addresses) = self.read::<NodeAddresses>(ADDRESSES_FILE)? {
-            self.save_addresses(&NodeAddresses {
-                api: format!("https://{found}"),
-                ..addresses
-            })?;
+            self.save_addresses(&NodeAddresses { api: format!("https://{found}"), ..addresses })?;
         }
         Ok(())
     }

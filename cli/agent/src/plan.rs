@@ -74,10 +74,8 @@ impl NodePlan {
             Some(roles) => roles.into_iter().collect(),
             None => ALL_ROLES.into(),
         };
-        let mut configured = ConfiguredAddresses {
-            advertise: settings.advertise,
-            instance_address: settings.instance_address,
-        };
+        let mut configured =
+            ConfiguredAddresses { advertise: settings.advertise, instance_address: settings.instance_address };
         let advertised = configured.find(known, peers)?;
         // This includes IPv4.
         let all = IpAddr::from(std::net::Ipv6Addr::UNSPECIFIED);
@@ -87,9 +85,7 @@ impl NodePlan {
         };
         if !listen.ip().is_unspecified() {
             // A node that listens on one address cannot move to another.
-            configured
-                .advertise
-                .get_or_insert_with(|| advertised.advertise.clone());
+            configured.advertise.get_or_insert_with(|| advertised.advertise.clone());
         }
         let public = |port| SocketAddr::new(settings.router_address.unwrap_or(all), port);
         let name = settings.name.unwrap_or_else(machine_name);
@@ -105,9 +101,7 @@ impl NodePlan {
             listen,
             configured,
             advertised,
-            instance_ports: settings
-                .instance_ports
-                .unwrap_or(PortRange(common::node_settings::DEFAULT_PORTS)),
+            instance_ports: settings.instance_ports.unwrap_or(PortRange(common::node_settings::DEFAULT_PORTS)),
             router: public(settings.router_port.unwrap_or(router::DEFAULT_PORT)),
             https: settings.router_https_port.map(public),
             ssh: settings.ssh_port.map(public),
@@ -117,11 +111,7 @@ impl NodePlan {
             sandboxes,
             name,
             zone: settings.zone,
-            tags: settings
-                .tags
-                .into_iter()
-                .map(|tag| (tag.key, tag.value))
-                .collect(),
+            tags: settings.tags.into_iter().map(|tag| (tag.key, tag.value)).collect(),
         })
     }
 
@@ -138,10 +128,7 @@ impl NodePlan {
     /// The node's address if it was detected, not set.
     pub(crate) fn detected_address(&self) -> Option<Endpoint> {
         let advertise = &self.advertised.advertise;
-        self.configured
-            .advertise
-            .is_none()
-            .then(|| advertise.clone())
+        self.configured.advertise.is_none().then(|| advertise.clone())
     }
 
     /// The node's description for the cluster.
@@ -156,11 +143,7 @@ impl NodePlan {
             tags: self.tags.clone(),
             zone: self.zone.clone(),
             builds: self.builds,
-            runtimes: if has_heart {
-                heart::runtimes::offered(&self.sandboxes)
-            } else {
-                BTreeMap::new()
-            },
+            runtimes: if has_heart { heart::runtimes::offered(&self.sandboxes) } else { BTreeMap::new() },
         }
     }
 
@@ -172,26 +155,18 @@ impl NodePlan {
 
 fn build_capacity(settings: &NodeSettings) -> Result<BuildCapacity, Error> {
     let capacity = BuildCapacity {
-        at_once: settings
-            .builds
-            .unwrap_or_else(|| BuildCapacity::default().at_once),
+        at_once: settings.builds.unwrap_or_else(|| BuildCapacity::default().at_once),
         is_reserved: settings.builds_only.unwrap_or_default(),
     };
     if capacity.is_reserved && capacity.at_once == 0 {
-        return Err(Error::setting(
-            "builds",
-            "must be at least 1 with `builds_only`",
-        ));
+        return Err(Error::setting("builds", "must be at least 1 with `builds_only`"));
     }
     Ok(capacity)
 }
 
 /// The machine's hostname.
 pub(crate) fn machine_name() -> String {
-    nix::unistd::gethostname().map_or_else(
-        |_| "localhost".to_owned(),
-        |name| name.to_string_lossy().into_owned(),
-    )
+    nix::unistd::gethostname().map_or_else(|_| "localhost".to_owned(), |name| name.to_string_lossy().into_owned())
 }
 
 fn check_text(field: &'static str, text: &str) -> Result<(), Error> {
@@ -217,24 +192,15 @@ fn networks(texts: Vec<String>) -> Result<Vec<Network>, Error> {
     texts
         .into_iter()
         .map(|text| {
-            text.parse().map_err(|error| {
-                Error::setting("trusted_clients", format!("contains `{text}`: {error}"))
-            })
+            text.parse().map_err(|error| Error::setting("trusted_clients", format!("contains `{text}`: {error}")))
         })
         .collect()
 }
 
 fn bind_address(field: &'static str, endpoint: &Endpoint) -> Result<SocketAddr, Error> {
-    endpoint
-        .host
-        .parse()
-        .map(|address: IpAddr| SocketAddr::new(address, endpoint.port))
-        .map_err(|_| {
-            Error::setting(
-                field,
-                format!("must be an IP address of this machine and a port, not `{endpoint}`"),
-            )
-        })
+    endpoint.host.parse().map(|address: IpAddr| SocketAddr::new(address, endpoint.port)).map_err(|_| {
+        Error::setting(field, format!("must be an IP address of this machine and a port, not `{endpoint}`"))
+    })
 }
 
 #[cfg(test)]
@@ -242,10 +208,7 @@ mod tests {
     use super::*;
 
     fn settings(advertise: &str) -> NodeSettings {
-        NodeSettings {
-            advertise: Some(advertise.parse().unwrap()),
-            ..NodeSettings::default()
-        }
+        NodeSettings { advertise: Some(advertise.parse().unwrap()), ..NodeSettings::default() }
     }
 
     #[test]
@@ -255,10 +218,7 @@ mod tests {
         assert_eq!(plan.api(), "https://127.0.0.7:4999");
         assert_eq!(plan.listen, "[::]:4999".parse().unwrap());
         assert_eq!(plan.router, "[::]:4253".parse().unwrap());
-        assert_eq!(
-            plan.advertised.instances,
-            "127.0.0.7".parse::<IpAddr>().unwrap()
-        );
+        assert_eq!(plan.advertised.instances, "127.0.0.7".parse::<IpAddr>().unwrap());
         assert_eq!(plan.roles.len(), 3);
         assert!(!plan.description("key").runtimes.is_empty());
     }
@@ -293,17 +253,8 @@ mod tests {
         check(|settings| settings.name = Some(String::new()), "name");
         check(|settings| settings.zone = Some("x".repeat(129)), "zone");
         check(|settings| settings.zone = Some("a b".to_owned()), "zone");
-        check(
-            |settings| settings.listen = Some("a.example:1".parse().unwrap()),
-            "listen",
-        );
-        check(
-            |settings| settings.trusted_clients = Some(vec!["no".to_owned()]),
-            "trusted_clients",
-        );
-        check(
-            |settings| settings.advertise = Some("0.0.0.0:1".parse().unwrap()),
-            "advertise",
-        );
+        check(|settings| settings.listen = Some("a.example:1".parse().unwrap()), "listen");
+        check(|settings| settings.trusted_clients = Some(vec!["no".to_owned()]), "trusted_clients");
+        check(|settings| settings.advertise = Some("0.0.0.0:1".parse().unwrap()), "advertise");
     }
 }

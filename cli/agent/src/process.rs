@@ -15,16 +15,8 @@ use crate::telemetry;
 ///
 /// # Errors
 /// If the log cannot be opened, or `work` fails.
-pub fn run<T, E: From<Error>>(
-    log: &Path,
-    is_verbose: bool,
-    work: impl Future<Output = Result<T, E>>,
-) -> Result<T, E> {
-    let level = if is_verbose {
-        LevelFilter::INFO
-    } else {
-        LevelFilter::WARN
-    };
+pub fn run<T, E: From<Error>>(log: &Path, is_verbose: bool, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    let level = if is_verbose { LevelFilter::INFO } else { LevelFilter::WARN };
     telemetry::start(log, level).map_err(|error| Error::new("open the log of the roles", error))?;
     die_on_panic();
     raise_file_limit();
@@ -100,18 +92,15 @@ fn die_on_panic() {
 /// The usual soft limit of 1024 exists for programs that use `select`, but a router needs two files per request.
 /// Applications get the ordinary limit back, and may raise it as far.
 fn raise_file_limit() {
-    let raised = getrlimit(Resource::RLIMIT_NOFILE)
-        .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
+    let raised =
+        getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
     if let Err(error) = raised {
         tracing::warn!(%error, "could not raise the limit on open files");
     }
 }
 
 /// Ends the process immediately.
-#[expect(
-    clippy::exit,
-    reason = "the whole purpose: tasks that hang must not keep a failed process alive"
-)]
+#[expect(clippy::exit, reason = "the whole purpose: tasks that hang must not keep a failed process alive")]
 fn end_process(code: i32) -> ! {
     std::process::exit(code)
 }

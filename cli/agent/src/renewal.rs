@@ -48,11 +48,7 @@ impl CertificateLifetime {
     pub(crate) fn new(midpoint: Timestamp, end: Timestamp, certificate: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         certificate.hash(&mut hasher);
-        Self {
-            midpoint,
-            end,
-            jitter: hasher.finish(),
-        }
+        Self { midpoint, end, jitter: hasher.finish() }
     }
 
     /// When the certificate is due for renewal.
@@ -94,9 +90,7 @@ mod tests {
 
     #[test]
     fn renewals_of_certificates_issued_together_are_spread_over_three_hours() {
-        let times: Vec<u64> = (0..1_000)
-            .map(|node| one_day(&format!("certificate {node}")).renew_at().0)
-            .collect();
+        let times: Vec<u64> = (0..1_000).map(|node| one_day(&format!("certificate {node}")).renew_at().0).collect();
 
         assert!(times.iter().all(|at| (12 * HOUR..15 * HOUR).contains(at)));
         for quarter in 0..12 {
@@ -115,9 +109,8 @@ mod tests {
         assert_eq!(lifetime.delay(1).as_secs(), 1);
         assert!(lifetime.delay(4) >= lifetime.delay(3));
         assert!(lifetime.delay(u32::MAX) < Duration::from_secs(90));
-        let delays: std::collections::BTreeSet<Duration> = (0..40)
-            .map(|node| one_day(&node.to_string()).delay(7))
-            .collect();
+        let delays: std::collections::BTreeSet<Duration> =
+            (0..40).map(|node| one_day(&node.to_string()).delay(7)).collect();
         assert!(delays.len() > 10, "{delays:?}");
     }
 
@@ -125,9 +118,8 @@ mod tests {
     fn failures_log_occasional_warnings_and_then_errors_near_expiry() {
         let lifetime = one_day("one");
         let early = Timestamp(13 * HOUR);
-        let logged: Vec<u32> = (1..=40)
-            .filter(|failures| lifetime.severity(*failures, early) == Severity::Warning)
-            .collect();
+        let logged: Vec<u32> =
+            (1..=40).filter(|failures| lifetime.severity(*failures, early) == Severity::Warning).collect();
         assert_eq!(logged, [1, 2, 3, 10, 20, 30, 40]);
         for late in [18 * HOUR, 23 * HOUR, 30 * HOUR] {
             assert_eq!(lifetime.severity(17, Timestamp(late)), Severity::Error);

@@ -42,10 +42,7 @@ pub async fn restore(
 ) -> Result<(), Error> {
     let plan = NodePlan::new(settings, &[])?;
     if !plan.roles.contains(&Role::Pacemaker) {
-        return Err(Error::setting(
-            "roles",
-            "must include `pacemaker` for a restore",
-        ));
+        return Err(Error::setting("roles", "must include `pacemaker` for a restore"));
     }
     let mut record = directory.record()?;
     let partial = directory.role("pacemaker.partial");
@@ -56,9 +53,7 @@ pub async fn restore(
     let backup = ClusterBackup::read(backup, Some(&partial)).map_err(failed)?;
     let authority = backup.authority(passphrase).map_err(failed)?;
     let (cluster, ttl) = (backup.cluster(), backup.certificate_ttl());
-    let node = backup
-        .restore(&partial, &plan.description(&record.key))
-        .await;
+    let node = backup.restore(&partial, &plan.description(&record.key)).await;
     let subject = Subject {
         cluster,
         node: node.map_err(failed)?,
@@ -66,8 +61,7 @@ pub async fn restore(
     };
     let identity = authority.issue(&subject, now(), ttl).map_err(failed)?;
 
-    put_in_place(&partial, &directory.role("pacemaker"))
-        .map_err(|error| Error::new(ACTION, error))?;
+    put_in_place(&partial, &directory.role("pacemaker")).map_err(|error| Error::new(ACTION, error))?;
     record.node = Some(subject.node);
     record.remember(overrides, &plan);
     directory.save_record(&record)?;

@@ -88,10 +88,7 @@ impl Roles {
     /// Stops the remaining roles after a failure.
     pub async fn abandon(self) {
         if let Err(error) = self.stop_within(FAILURE_LIMIT).await {
-            tracing::error!(
-                error = format!("{error:#}"),
-                "could not stop the remaining roles cleanly"
-            );
+            tracing::error!(error = format!("{error:#}"), "could not stop the remaining roles cleanly");
         }
     }
 
@@ -140,10 +137,7 @@ mod tests {
 
         let failure = roles.failure("go on").await;
 
-        assert_eq!(
-            failure.reason.to_string(),
-            "the heart failed: the disk is gone"
-        );
+        assert_eq!(failure.reason.to_string(), "the heart failed: the disk is gone");
     }
 
     #[tokio::test]

@@ -89,11 +89,7 @@ impl NodeSettings {
             instance_ports: self.instance_ports.or(other.instance_ports),
             name: self.name.or(other.name),
             zone: self.zone.or(other.zone),
-            tags: if self.tags.is_empty() {
-                other.tags
-            } else {
-                self.tags
-            },
+            tags: if self.tags.is_empty() { other.tags } else { self.tags },
             router_port: self.router_port.or(other.router_port),
             router_https_port: self.router_https_port.or(other.router_https_port),
             router_address: self.router_address.or(other.router_address),
@@ -117,13 +113,8 @@ impl NodeSettings {
         let directories = self.host_directories.iter().flatten();
         heart::config::SandboxSettings {
             isolation: self.isolation.unwrap_or(defaults.isolation),
-            users: self
-                .application_users
-                .clone()
-                .map_or(defaults.users, |range| range.0),
-            limits: limits
-                .fold(Limits::default(), |all, one| one.0.or(all))
-                .or(defaults.limits),
+            users: self.application_users.clone().map_or(defaults.users, |range| range.0),
+            limits: limits.fold(Limits::default(), |all, one| one.0.or(all)).or(defaults.limits),
             host_directories: directories.map(|directory| directory.0.clone()).collect(),
             hidden,
             toolchains: self.toolchains.clone().unwrap_or_default(),
@@ -142,28 +133,15 @@ pub(crate) fn role_name(role: Role) -> &'static str {
 
 /// Serializes tags as a mapping.
 mod tags {
-    use super::{
-        BTreeMap, Deserialize as _, Deserializer, NodeTag, Serialize as _, Serializer, Value,
-    };
+    use super::{BTreeMap, Deserialize as _, Deserializer, NodeTag, Serialize as _, Serializer, Value};
 
-    pub(super) fn serialize<S: Serializer>(
-        tags: &[NodeTag],
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        tags.iter()
-            .map(|tag| (&tag.key, &tag.value))
-            .collect::<BTreeMap<_, _>>()
-            .serialize(serializer)
+    pub(super) fn serialize<S: Serializer>(tags: &[NodeTag], serializer: S) -> Result<S::Ok, S::Error> {
+        tags.iter().map(|tag| (&tag.key, &tag.value)).collect::<BTreeMap<_, _>>().serialize(serializer)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Vec<NodeTag>, D::Error> {
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<NodeTag>, D::Error> {
         let tags = BTreeMap::<String, Value>::deserialize(deserializer)?;
-        Ok(tags
-            .into_iter()
-            .map(|(key, value)| NodeTag { key, value })
-            .collect())
+        Ok(tags.into_iter().map(|(key, value)| NodeTag { key, value }).collect())
     }
 }
 
@@ -180,9 +158,7 @@ impl FromStr for PortRange {
             let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
             (first != 0 && first <= last).then_some(first..=last)
         });
-        ports
-            .map(Self)
-            .ok_or_else(|| format!("`{text}` is not a range of ports, such as 20000-23999"))
+        ports.map(Self).ok_or_else(|| format!("`{text}` is not a range of ports, such as 20000-23999"))
     }
 }
 
@@ -200,10 +176,7 @@ mod tests {
 
     #[test]
     fn merged_settings_prefer_the_first_source_that_sets_a_value() {
-        let flag = NodeSettings {
-            name: Some("flag".to_owned()),
-            ..NodeSettings::default()
-        };
+        let flag = NodeSettings { name: Some("flag".to_owned()), ..NodeSettings::default() };
         let file = NodeSettings {
             name: Some("file".to_owned()),
             zone: Some("a".to_owned()),
@@ -220,10 +193,7 @@ mod tests {
 
     #[test]
     fn a_join_token_is_not_printed() {
-        let settings = NodeSettings {
-            join: Some("the-secret".to_owned()),
-            ..NodeSettings::default()
-        };
+        let settings = NodeSettings { join: Some("the-secret".to_owned()), ..NodeSettings::default() };
         assert!(!format!("{settings:?}").contains("the-secret"));
     }
 

@@ -34,11 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// True if systemd is shutting the machine down. False on a machine without systemd.
 pub(crate) async fn is_machine_stopping() -> bool {
-    let requested = Command::new("systemctl")
-        .arg("is-system-running")
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output();
+    let requested = Command::new("systemctl").arg("is-system-running").stdin(Stdio::null()).kill_on_drop(true).output();
     // The exit code is not zero for any state but `running`.
     matches!(timeout(SYSTEMD_LIMIT, requested).await, Ok(Ok(output)) if output.stdout.trim_ascii() == b"stopping")
 }
@@ -54,9 +50,7 @@ pub(crate) async fn drain(node: &RunningNode) {
 }
 
 async fn wait_for_drain(node: &RunningNode) -> Result<(), String> {
-    let notice = ShutdownNotice {
-        node: node.addresses.node,
-    };
+    let notice = ShutdownNotice { node: node.addresses.node };
     let has_router = node.roles.contains(&Role::Router);
     let mut interval = host::ticker(POLL_INTERVAL);
     let mut last_contact = Instant::now();

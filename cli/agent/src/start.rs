@@ -27,9 +27,8 @@ pub(crate) struct Starter<'a> {
 impl Starter<'_> {
     /// Starts the pacemaker.
     pub(crate) async fn pacemaker(&mut self, config: pacemaker::Config) -> Result<(), Error> {
-        let running = pacemaker::start(config, self.shutdown.clone())
-            .await
-            .map_err(|error| start_error("pacemaker", error))?;
+        let running =
+            pacemaker::start(config, self.shutdown.clone()).await.map_err(|error| start_error("pacemaker", error))?;
         self.port.add("pacemaker", running.routes, running.metrics);
         self.roles.watch("pacemaker", running.finished);
         Ok(())
@@ -37,24 +36,14 @@ impl Starter<'_> {
 
     /// Starts a pacemaker whose failure does not stop the other roles.
     pub(crate) async fn supervised_pacemaker(&mut self, config: pacemaker::Config) {
-        let plan = RestartPlan {
-            port: self.port.clone(),
-            config,
-            shutdown: self.shutdown.clone(),
-        };
+        let plan = RestartPlan { port: self.port.clone(), config, shutdown: self.shutdown.clone() };
         let started = plan.start().await;
-        self.roles
-            .watch("pacemaker", host::spawn(plan.supervise(started)));
+        self.roles.watch("pacemaker", host::spawn(plan.supervise(started)));
     }
 
     /// Starts the heart; returns the sender that tells it about a new address of the machine.
-    pub(crate) async fn heart(
-        &mut self,
-        config: heart::Config,
-    ) -> Result<watch::Sender<IpAddr>, Error> {
-        let running = heart::start(config, self.shutdown.clone())
-            .await
-            .map_err(|error| start_error("heart", error))?;
+    pub(crate) async fn heart(&mut self, config: heart::Config) -> Result<watch::Sender<IpAddr>, Error> {
+        let running = heart::start(config, self.shutdown.clone()).await.map_err(|error| start_error("heart", error))?;
         self.port.add("heart", running.routes, running.metrics);
         self.statistics.add("heart", running.counters);
         self.roles.watch("heart", running.finished);
@@ -63,9 +52,8 @@ impl Starter<'_> {
 
     /// Starts the router.
     pub(crate) async fn router(&mut self, config: router::Config) -> Result<(), Error> {
-        let running = router::start(config, self.shutdown.clone())
-            .await
-            .map_err(|error| start_error("router", error))?;
+        let running =
+            router::start(config, self.shutdown.clone()).await.map_err(|error| start_error("router", error))?;
         self.port.add("router", running.routes, running.metrics);
         self.statistics.add("router", running.counters);
         self.roles.watch("router", running.finished);

@@ -55,11 +55,7 @@ common::debug_fields!(Statistics);
 impl Statistics {
     /// Statistics in this data directory, which continue the minutes that it already contains.
     pub(crate) fn new(data: &Path) -> Self {
-        Self {
-            counters: Arc::default(),
-            recent: Arc::default(),
-            data: data.to_owned(),
-        }
+        Self { counters: Arc::default(), recent: Arc::default(), data: data.to_owned() }
     }
 
     /// Adds the counters of a role; replaces earlier ones of the same name.
@@ -93,10 +89,7 @@ impl Statistics {
                 Ok(same) if !is_last => collector = same,
                 Ok(_) => return Ok(()),
                 Err(error) => {
-                    tracing::error!(
-                        error = error_chain(&error),
-                        "stopped collecting statistics: a task failed"
-                    );
+                    tracing::error!(error = error_chain(&error), "stopped collecting statistics: a task failed");
                     shutdown.cancelled().await;
                     return Ok(());
                 }
@@ -134,10 +127,7 @@ impl StatisticsCollector {
 
     /// Stores what happened in the time that has `elapsed`.
     fn tick(&mut self, now: Timestamp, elapsed: Span) {
-        let mut moment = Moment {
-            machine: self.machine.sample(elapsed),
-            ..Moment::default()
-        };
+        let mut moment = Moment { machine: self.machine.sample(elapsed), ..Moment::default() };
         {
             let counters = &self.statistics.counters;
             let mut all = counters.lock();
@@ -160,9 +150,7 @@ impl StatisticsCollector {
 
     /// Writes the current minute to disk, even if it is not complete.
     fn end_minute(&mut self) {
-        let (start, minute) = self
-            .statistics
-            .with_recent(|recent| std::mem::take(&mut recent.minute));
+        let (start, minute) = self.statistics.with_recent(|recent| std::mem::take(&mut recent.minute));
         if minute == Moment::default() {
             return;
         }

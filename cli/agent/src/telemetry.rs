@@ -28,12 +28,8 @@ const DEFAULT_FILTER: &str = "info,openraft=error";
 /// Sends the process's log to `path`, and everything from `stderr_level` up to stderr.
 pub(crate) fn start(path: &Path, stderr_level: LevelFilter) -> io::Result<()> {
     let file = BoundedFile::open(path)?;
-    let filter =
-        EnvFilter::try_from_env("PM_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
-    let to_file = tracing_subscriber::fmt::layer()
-        .with_ansi(false)
-        .with_writer(file)
-        .with_filter(filter);
+    let filter = EnvFilter::try_from_env("PM_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
+    let to_file = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(file).with_filter(filter);
     let to_stderr = tracing_subscriber::fmt::layer()
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
@@ -44,20 +40,12 @@ pub(crate) fn start(path: &Path, stderr_level: LevelFilter) -> io::Result<()> {
                 .with_target("openraft", stderr_level.min(LevelFilter::ERROR))
                 .and(dynamic_filter_fn(|metadata, _| should_show(metadata))),
         );
-    tracing_subscriber::registry()
-        .with(to_file)
-        .with(to_stderr)
-        .try_init()
-        .map_err(io::Error::other)
+    tracing_subscriber::registry().with(to_file).with(to_stderr).try_init().map_err(io::Error::other)
 }
 
 /// Modules that warn while the pacemaker is replaying its log and cannot respond.
-const EXPECTED_AT_START: [&str; 4] = [
-    "heart::cluster::follow",
-    "heart::cluster::report",
-    "router::report",
-    "router::table",
-];
+const EXPECTED_AT_START: [&str; 4] =
+    ["heart::cluster::follow", "heart::cluster::report", "router::report", "router::table"];
 
 /// Set once the pacemaker has responded. A start that never gets there fails with its own error.
 static HAS_STARTED: AtomicBool = AtomicBool::new(false);
@@ -90,22 +78,12 @@ impl BoundedFile {
     fn open(path: &Path) -> io::Result<Self> {
         let file = append(path)?;
         let length = file.metadata()?.len();
-        Ok(Self {
-            state: Arc::new(Mutex::new(OpenLogFile {
-                path: path.to_owned(),
-                file,
-                length,
-            })),
-        })
+        Ok(Self { state: Arc::new(Mutex::new(OpenLogFile { path: path.to_owned(), file, length })) })
     }
 }
 
 fn append(path: &Path) -> io::Result<File> {
-    OpenOptions::new()
-        .append(true)
-        .create(true)
-        .mode(0o600)
-        .open(path)
+    OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }
 
 impl Write for &BoundedFile {

@@ -18,11 +18,10 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
-    audit, cert, cluster, completions, console, cron, definitions, delete, deploy, domain, env,
-    git, init, install, job, keep, log_drain, login, logs, man_pages, new, node, notify, offer,
-    open, promote, protect, publish, registry, release, repository, restart, rollback, route,
-    rules, run, runtime, scale, service, set, status, token, top, up, usage, user, validate,
-    what_if, why, workspace,
+    audit, cert, cluster, completions, console, cron, definitions, delete, deploy, domain, env, git, init, install,
+    job, keep, log_drain, login, logs, man_pages, new, node, notify, offer, open, promote, protect, publish, registry,
+    release, repository, restart, rollback, route, rules, run, runtime, scale, service, set, status, token, top, up,
+    usage, user, validate, what_if, why, workspace,
 };
 use crate::connection::access::GlobalArguments;
 use crate::connection::{Connection, access};
@@ -69,21 +68,13 @@ impl Arguments {
         let texts: Option<Vec<&str>> = words.iter().map(|word| word.to_str()).collect();
         let texts = texts.unwrap_or_default();
         if let Some(advice) = other_platforms::advice(&texts) {
-            return Err(clap::Error::raw(
-                error.kind(),
-                format!("pm has no such command, but {advice}\n"),
-            ));
+            return Err(clap::Error::raw(error.kind(), format!("pm has no such command, but {advice}\n")));
         }
         // Our own verb says best what is missing.
         let is_foreign = error.kind() == clap::error::ErrorKind::InvalidSubcommand;
         let mut result = Err(error);
         for candidate in other_platforms::interpretations(&texts) {
-            match Self::parse_exactly(
-                &candidate
-                    .into_iter()
-                    .map(OsString::from)
-                    .collect::<Vec<_>>(),
-            ) {
+            match Self::parse_exactly(&candidate.into_iter().map(OsString::from).collect::<Vec<_>>()) {
                 Ok(arguments) => return Ok(arguments),
                 Err(error) if is_foreign => result = Err(error),
                 Err(_) => {}
@@ -98,18 +89,14 @@ impl Arguments {
             .try_get_matches_from_mut(words)
             .and_then(|matches| {
                 // A group has the global options too, so it can be parsed in place of the whole line.
-                let group = matches.subcommand().filter(|(group, inner)| {
-                    help::is_grouped(group, inner.subcommand_name().unwrap_or_default())
-                });
-                let mut arguments =
-                    Self::from_arg_matches(group.map_or(&matches, |(_, inner)| inner))?;
+                let group = matches
+                    .subcommand()
+                    .filter(|(group, inner)| help::is_grouped(group, inner.subcommand_name().unwrap_or_default()));
+                let mut arguments = Self::from_arg_matches(group.map_or(&matches, |(_, inner)| inner))?;
                 arguments.global.review = review::read_flags(&matches);
-                let is_about_machines = matches!(
-                    arguments.verb,
-                    Verb::Cluster(_) | Verb::Node(_) | Verb::Logout
-                );
-                arguments.global.is_workspace_open = !is_about_machines
-                    && matches.value_source("workspace") == Some(ValueSource::DefaultValue);
+                let is_about_machines = matches!(arguments.verb, Verb::Cluster(_) | Verb::Node(_) | Verb::Logout);
+                arguments.global.is_workspace_open =
+                    !is_about_machines && matches.value_source("workspace") == Some(ValueSource::DefaultValue);
                 Ok(arguments)
             })
             .map_err(|error| variable::name_source(error, &command, words).format(&mut command))
@@ -316,18 +303,14 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Apply(verb) => with_connection(global, &verb, definitions::apply),
         Verb::Keep(verb) => with_connection(global, &verb, keep::run),
         Verb::Protect(verb) => match &verb.data_dir {
-            Some(path) => {
-                wait(async { protect::run(&connect_to_node(path, global)?, &verb).await })
-            }
+            Some(path) => wait(async { protect::run(&connect_to_node(path, global)?, &verb).await }),
             None => with_connection(global, &verb, protect::run),
         },
         Verb::Mcp { skill: true } => output.bytes(mcp::SKILL.as_bytes()),
         Verb::Mcp { skill: false } => wait(mcp::serve(global, Arguments::definition())),
         Verb::Git(verb) => wait(git::run(&verb, global)),
         Verb::Service(service::ServiceVerb::Client(verb)) => verb.run(ServerVerb::Client, global),
-        Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => {
-            verb.run(ServerVerb::ForcePrimary, global)
-        }
+        Verb::Service(service::ServiceVerb::ForcePrimary(verb)) => verb.run(ServerVerb::ForcePrimary, global),
         Verb::Service(verb) => with_connection(global, &verb, service::run),
         Verb::Offer(verb) => with_connection(global, &verb, offer::run),
         Verb::Domain(verb) => with_connection(global, &verb, domain::run),
@@ -351,9 +334,7 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Cron(verb) => with_connection(global, &verb, cron::run),
         Verb::Route(verb) => with_connection(global, &verb, route::run),
         Verb::Runtime(verb) => with_connection(global, &verb, runtime::run),
-        Verb::Console => {
-            with_connection(global, &(), async |cluster, ()| console::run(cluster).await)
-        }
+        Verb::Console => with_connection(global, &(), async |cluster, ()| console::run(cluster).await),
         Verb::Why(verb) => with_connection(global, &verb, why::run),
         Verb::Notify(verb) => with_connection(global, &verb, notify::run),
         Verb::User(verb) => with_connection(global, &verb, user::run),
@@ -365,15 +346,9 @@ pub(crate) fn run(Arguments { global, verb }: Arguments) -> CommandResult {
         Verb::Workspace(verb) => with_connection(global, &verb, workspace::run),
         Verb::Cluster(cluster::ClusterVerb::Init(verb)) => verb.run(ServerVerb::Init, global),
         Verb::Cluster(cluster::ClusterVerb::Recover(verb)) => verb.run(ServerVerb::Recover, global),
-        Verb::Cluster(cluster::ClusterVerb::Upgrade(verb)) => {
-            with_connection(global, &verb, up::upgrade::run)
-        }
-        Verb::Cluster(cluster::ClusterVerb::Reboot(verb)) => {
-            with_connection(global, &verb, up::reboot::run)
-        }
-        Verb::Cluster(cluster::ClusterVerb::Uninstall(verb)) => {
-            wait(up::uninstall::run(&verb, global))
-        }
+        Verb::Cluster(cluster::ClusterVerb::Upgrade(verb)) => with_connection(global, &verb, up::upgrade::run),
+        Verb::Cluster(cluster::ClusterVerb::Reboot(verb)) => with_connection(global, &verb, up::reboot::run),
+        Verb::Cluster(cluster::ClusterVerb::Uninstall(verb)) => wait(up::uninstall::run(&verb, global)),
         Verb::Cluster(cluster::ClusterVerb::Backup(ref verb)) if let Some(source) = &verb.check => {
             let server = server("check the backup of the cluster", RUN_ON_SERVER)?;
             (server.rehearse_restore)(source, verb.save.as_deref(), output)
@@ -408,7 +383,5 @@ fn connect_to_node(data_dir: &Path, global: &GlobalArguments) -> CommandResult<C
 
 /// Runs a verb on one thread, which is enough to wait for the cluster.
 pub fn wait<T>(verb: impl Future<Output = CommandResult<T>>) -> CommandResult<T> {
-    host::single_threaded_runtime()
-        .map_err(|error| CommandError::file("start the runtime", &error))?
-        .block_on(verb)
+    host::single_threaded_runtime().map_err(|error| CommandError::file("start the runtime", &error))?.block_on(verb)
 }

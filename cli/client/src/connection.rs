@@ -13,9 +13,7 @@ use std::fmt::Write as _;
 use std::sync::Mutex;
 
 use common::api::cluster::PROTOCOL;
-use common::api::{
-    ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery,
-};
+use common::api::{ApplicationView, ClusterStatus, ClusterView, Endpoint, Form, Json, Names, NoQuery};
 use common::id::{ApplicationId, ApplicationName, NodeId, WorkspaceStub};
 use common::node::Node;
 use common::plan::PlanItem;
@@ -60,17 +58,9 @@ pub struct Connection {
 impl Connection {
     /// Chooses the cluster: `--url`, `PM_URL` or the login. Does not connect yet.
     pub(crate) fn open(global: &GlobalArguments) -> CommandResult<Self> {
-        let mut connection = Self::to(
-            Access::choose(global)?,
-            global.workspace.clone(),
-            Output::new(global.format),
-        )?;
+        let mut connection = Self::to(Access::choose(global)?, global.workspace.clone(), Output::new(global.format))?;
         connection.progress.is_verbose = global.verbose;
-        Ok(Self {
-            review: global.review.clone(),
-            confirms: global.review.confirms.clone().into(),
-            ..connection
-        })
+        Ok(Self { review: global.review.clone(), confirms: global.review.confirms.clone().into(), ..connection })
     }
 
     /// Like [`open`](Self::open), but with the user's only workspace unless another one was named.
@@ -78,8 +68,7 @@ impl Connection {
         let mut connection = Self::open(global)?;
         // If this fails, so does the verb's own request, which explains it better.
         if global.is_workspace_open
-            && let Ok(Ok(workspaces)) =
-                tokio::time::timeout(WORKSPACES_LIMIT, connection.client.workspaces()).await
+            && let Ok(Ok(workspaces)) = tokio::time::timeout(WORKSPACES_LIMIT, connection.client.workspaces()).await
             && let [only] = workspaces.as_slice()
         {
             connection.workspace = only.stub.clone();
@@ -88,11 +77,7 @@ impl Connection {
     }
 
     /// A connection to the agent of this machine, authenticated as its node.
-    pub fn for_node(
-        identity: NodeIdentity,
-        url: String,
-        global: &GlobalArguments,
-    ) -> CommandResult<Self> {
+    pub fn for_node(identity: NodeIdentity, url: String, global: &GlobalArguments) -> CommandResult<Self> {
         let failed = |error: &dyn std::error::Error| {
             CommandError::failed("show the node's certificate", host::error_chain(error))
         };
@@ -130,20 +115,11 @@ impl Connection {
     /// The URL for commands and links that others will use: that of a live pacemaker, and not a private one if possible.
     pub(crate) async fn public_url(&self) -> String {
         // Without a response, the last URL is still the best guess.
-        let public = self
-            .client
-            .cluster()
-            .await
-            .ok()
-            .and_then(|cluster| cluster.public_api);
+        let public = self.client.cluster().await.ok().and_then(|cluster| cluster.public_api);
         let used = self.client.last_endpoint();
-        let address = used
-            .parse::<common::node_settings::Endpoint>()
-            .ok()
-            .and_then(|endpoint| endpoint.host.parse().ok());
-        public
-            .filter(|_| address.is_some_and(common::network::is_private))
-            .unwrap_or(used)
+        let address =
+            used.parse::<common::node_settings::Endpoint>().ok().and_then(|endpoint| endpoint.host.parse().ok());
+        public.filter(|_| address.is_some_and(common::network::is_private)).unwrap_or(used)
     }
 
     /// The same connection without progress.
@@ -155,29 +131,19 @@ impl Connection {
             workspace: self.workspace.clone(),
             output: self.output,
             progress,
-            review: review::Review {
-                asks: false,
-                ..self.review.clone()
-            },
+            review: review::Review { asks: false, ..self.review.clone() },
             confirms: self.confirms.clone(),
         }
     }
 
     /// Describes an error of the API while `action` something.
-    pub fn failed(
-        &self,
-        action: impl Into<String>,
-    ) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
+    pub fn failed(&self, action: impl Into<String>) -> impl FnOnce(pacemaker_client::Error) -> CommandError {
         let action = action.into();
         move |error| CommandError::api(action, &self.url, &error)
     }
 
     /// Prints the result of a verb: `value` as JSON, or the text that `human` returns.
-    pub(crate) fn print<T: Serialize>(
-        &self,
-        value: &T,
-        human: impl FnOnce(&T) -> String,
-    ) -> CommandResult {
+    pub(crate) fn print<T: Serialize>(&self, value: &T, human: impl FnOnce(&T) -> String) -> CommandResult {
         self.output.result(value, human)
     }
 
@@ -224,11 +190,7 @@ impl Connection {
     }
 
     /// Shows the effects of a change, and makes it once, even if the request has to be repeated.
-    pub(crate) async fn change<
-        P: Names + Clone + Send,
-        B: Form<Value: Serialize + Sync>,
-        A: ResponseForm,
-    >(
+    pub(crate) async fn change<P: Names + Clone + Send, B: Form<Value: Serialize + Sync>, A: ResponseForm>(
         &self,
         endpoint: &Endpoint<P, NoQuery, B, A>,
         names: P,
@@ -259,33 +221,21 @@ impl Connection {
     async fn check_other_workspace(&self, wanted: &WorkspaceStub) -> CommandResult {
         let action = format!("look into workspace `{wanted}`");
         let workspaces = self.workspaces(&action).await?;
-        let names: Vec<&str> = workspaces
-            .iter()
-            .map(|workspace| workspace.stub.as_str())
-            .collect();
+        let names: Vec<&str> = workspaces.iter().map(|workspace| workspace.stub.as_str()).collect();
         if names.contains(&wanted.as_str()) {
             return Ok(());
         }
-        let next = format!(
-            "workspaces: {}",
-            names[..names.len().min(NAMES_LISTED)].join(", ")
-        );
+        let next = format!("workspaces: {}", names[..names.len().min(NAMES_LISTED)].join(", "));
         Err(CommandError::new(code::NOT_FOUND, action, "there is no such workspace").next(next))
     }
 
     /// Looks an application up by its name.
-    pub(crate) async fn application(
-        &self,
-        name: &ApplicationName,
-    ) -> CommandResult<ApplicationView> {
+    pub(crate) async fn application(&self, name: &ApplicationName) -> CommandResult<ApplicationView> {
         self.application_in(&self.workspace, name).await
     }
 
     /// The application with this name, if there is one.
-    pub(crate) async fn application_if_any(
-        &self,
-        name: &str,
-    ) -> CommandResult<Option<ApplicationView>> {
+    pub(crate) async fn application_if_any(&self, name: &str) -> CommandResult<Option<ApplicationView>> {
         let Ok(name) = ApplicationName::parse(name) else {
             return Ok(None);
         };
@@ -311,11 +261,7 @@ impl Connection {
         if let Some(view) = found.into_iter().find(is_match) {
             return Ok(view);
         }
-        let mut others = self
-            .client
-            .applications(Some(workspace), None)
-            .await
-            .map_err(self.failed(action.clone()))?;
+        let mut others = self.client.applications(Some(workspace), None).await.map_err(self.failed(action.clone()))?;
         // Pacemakers of the first release compare names exactly.
         if let Some(found) = others.iter().position(is_match) {
             return Ok(others.swap_remove(found));
@@ -324,20 +270,15 @@ impl Connection {
             self.check_other_workspace(workspace).await?;
         }
         let names: Vec<&str> = others.iter().map(|view| view.name.as_str()).collect();
-        Err(
-            CommandError::new(code::NOT_FOUND, action, NO_SUCH_APPLICATION).next(not_found_hint(
-                name.as_str(),
-                &names,
-                workspace,
-            )),
-        )
+        Err(CommandError::new(code::NOT_FOUND, action, NO_SUCH_APPLICATION).next(not_found_hint(
+            name.as_str(),
+            &names,
+            workspace,
+        )))
     }
 
     /// The ID of the application that a flag or an optional argument names.
-    pub(crate) async fn application_id(
-        &self,
-        name: Option<&ApplicationName>,
-    ) -> CommandResult<Option<ApplicationId>> {
+    pub(crate) async fn application_id(&self, name: Option<&ApplicationName>) -> CommandResult<Option<ApplicationId>> {
         match name {
             Some(name) => Ok(Some(self.application(name).await?.id)),
             None => Ok(None),
@@ -352,11 +293,8 @@ impl Connection {
         };
         let action = format!("find node `{name}`");
         let nodes = self.nodes(&action).await?;
-        let named: Vec<NodeId> = nodes
-            .iter()
-            .filter(|node| node.description.name.eq_ignore_ascii_case(name))
-            .map(|node| node.id)
-            .collect();
+        let named: Vec<NodeId> =
+            nodes.iter().filter(|node| node.description.name.eq_ignore_ascii_case(name)).map(|node| node.id).collect();
         let reason = match named.as_slice() {
             [node] => return Ok(*node),
             [] => "no node has that name".to_owned(),
@@ -383,22 +321,15 @@ fn not_found_hint(name: &str, names: &[&str], workspace: &WorkspaceStub) -> Stri
             with_workspace("DIR", workspace)
         )
     } else {
-        let mut hint = format!(
-            "applications there: {}",
-            names[..names.len().min(NAMES_LISTED)].join(", ")
-        );
+        let mut hint = format!("applications there: {}", names[..names.len().min(NAMES_LISTED)].join(", "));
         if names.len() > NAMES_LISTED {
-            write!(hint, " and {} more", names.len() - NAMES_LISTED)
-                .expect("writing to a String cannot fail");
+            write!(hint, " and {} more", names.len() - NAMES_LISTED).expect("writing to a String cannot fail");
         }
         hint
     };
     if name.bytes().all(|byte| byte.is_ascii_digit()) {
-        write!(
-            hint,
-            "; `job:{name}` and `instance:{name}` name a job and an instance"
-        )
-        .expect("writing to a String cannot fail");
+        write!(hint, "; `job:{name}` and `instance:{name}` name a job and an instance")
+            .expect("writing to a String cannot fail");
     }
     hint
 }
@@ -413,10 +344,7 @@ pub(crate) fn idempotency_key() -> CommandResult<String> {
 fn report_point(text: &str) {
     static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let subject = text.split_once("--restore").map_or(text, |parts| parts.0);
-    if PRINTED
-        .lock()
-        .is_ok_and(|mut printed| printed.insert(subject.to_owned()))
-    {
+    if PRINTED.lock().is_ok_and(|mut printed| printed.insert(subject.to_owned())) {
         crate::terminal::progress::write_stderr(&format!("protected: {text}"));
     }
 }

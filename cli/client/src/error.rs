@@ -152,8 +152,8 @@ impl CommandError {
 
     /// The request succeeded, but its result, which has been printed, shows problems.
     pub fn problems_found() -> Self {
-        let mut error = Self::new(code::PROBLEMS, "find everything well", "there are problems")
-            .exit_code(EXIT_PROBLEMS);
+        let mut error =
+            Self::new(code::PROBLEMS, "find everything well", "there are problems").exit_code(EXIT_PROBLEMS);
         error.is_reported = true;
         error
     }
@@ -173,21 +173,12 @@ impl CommandError {
 
     /// One of our own files was changed by someone else.
     pub fn damaged(action: impl Into<String>, error: &serde_json::Error) -> Self {
-        let reason = format!(
-            "the file is damaged on line {}: pm did not write this",
-            error.line()
-        );
+        let reason = format!("the file is damaged on line {}: pm did not write this", error.line());
         Self::new(code::FILE, action, reason)
     }
 
     /// The faults of a file that a person wrote, each with its line of `text`.
-    pub fn faults(
-        code: &str,
-        action: impl Into<String>,
-        path: &Path,
-        text: &str,
-        faults: Vec<Fault>,
-    ) -> Self {
+    pub fn faults(code: &str, action: impl Into<String>, path: &Path, text: &str, faults: Vec<Fault>) -> Self {
         let path = path.display().to_string();
         let count = match faults.len() {
             1 => "1 fault".to_owned(),
@@ -242,9 +233,8 @@ impl CommandError {
         }
         if let Some(problem) = error.problem().filter(|_| error.is_unreachable()) {
             // A pacemaker responded, but cannot do this now.
-            return Self::new(&problem.code, action, problem.message()).next(
-                "try again; `pm cluster status` shows what is wrong. Applications keep running in the meantime",
-            );
+            return Self::new(&problem.code, action, problem.message())
+                .next("try again; `pm cluster status` shows what is wrong. Applications keep running in the meantime");
         }
         if error.is_unreachable() {
             let cause = cause_of(error);
@@ -268,17 +258,13 @@ impl CommandError {
         if problem.code == ProblemCode::LoginRefused {
             // The message already says what to do.
         } else if problem.code == ProblemCode::PathNotFound {
-            result.next =
-                Some("the cluster may run an older pm than this one: upgrade it".to_owned());
+            result.next = Some("the cluster may run an older pm than this one: upgrade it".to_owned());
         } else if problem.code == ProblemCode::Forbidden {
-            result.next = Some(
-                "ask an administrator for a role (`pm user role`), or log in with another token"
-                    .to_owned(),
-            );
+            result.next =
+                Some("ask an administrator for a role (`pm user role`), or log in with another token".to_owned());
         } else if problem.status == 401 || problem.status == 403 {
-            result.next = Some(format!(
-                "log in again: `pm login {url}`, with --user NAME or --token-stdin; or set PM_TOKEN"
-            ));
+            result.next =
+                Some(format!("log in again: `pm login {url}`, with --user NAME or --token-stdin; or set PM_TOKEN"));
         }
         result
     }
@@ -392,8 +378,8 @@ mod tests {
 
     #[test]
     fn error_shows_the_action_reason_and_next_step() {
-        let mut error = CommandError::new(code::JOB_FAILED, "deploy `hello`", "step start: exited")
-            .next("pm why job:3");
+        let mut error =
+            CommandError::new(code::JOB_FAILED, "deploy `hello`", "step start: exited").next("pm why job:3");
         error.output = "one\u{1b}[2J\ntwo".to_owned();
         let text = error.human();
         assert!(text.starts_with("error: could not deploy `hello`\n  why: step start: exited\n"));

@@ -49,18 +49,11 @@ pub fn main(program: Program) -> ExitCode {
 fn parse_and_run(words: &[OsString]) -> ExitCode {
     let error = match Arguments::read(words.to_vec()) {
         Ok(arguments) => {
-            return finish(
-                words,
-                command_line::run(arguments).map_err(|error| advise(words, error)),
-            );
+            return finish(words, command_line::run(arguments).map_err(|error| advise(words, error)));
         }
         Err(error) => error,
     };
-    let Some(line) = error
-        .use_stderr()
-        .then(|| IncompleteLine::new(words))
-        .flatten()
-    else {
+    let Some(line) = error.use_stderr().then(|| IncompleteLine::new(words)).flatten() else {
         return report_usage_error(words, &error);
     };
     match line.complete().transpose() {
@@ -84,16 +77,9 @@ fn finish(words: &[OsString], result: CommandResult) -> ExitCode {
         return ExitCode::SUCCESS;
     };
     if !error.is_reported {
-        let text = if wants_json(words) || terminal::session::is_mcp() {
-            error.json()
-        } else {
-            error.human()
-        };
+        let text = if wants_json(words) || terminal::session::is_mcp() { error.json() } else { error.human() };
         // If stderr is closed, only the exit code tells the caller.
-        std::io::stderr()
-            .lock()
-            .write_all(text.as_bytes())
-            .unwrap_or_default();
+        std::io::stderr().lock().write_all(text.as_bytes()).unwrap_or_default();
     }
     ExitCode::from(error.exit_code)
 }
@@ -104,8 +90,7 @@ fn wants_json(words: &[OsString]) -> bool {
         return arguments.global.format == Format::Json;
     }
     let own = words.split(|word| word == "--").next().unwrap_or_default();
-    own.windows(2)
-        .any(|pair| pair == ["--format", "json"] || pair[1] == "--format=json")
+    own.windows(2).any(|pair| pair == ["--format", "json"] || pair[1] == "--format=json")
 }
 
 fn report_usage_error(words: &[OsString], error: &clap::Error) -> ExitCode {
@@ -118,9 +103,6 @@ fn report_usage_error(words: &[OsString], error: &clap::Error) -> ExitCode {
         // Only clap prints in color.
         error.exit();
     }
-    std::io::stderr()
-        .lock()
-        .write_all(text.as_bytes())
-        .unwrap_or_default();
+    std::io::stderr().lock().write_all(text.as_bytes()).unwrap_or_default();
     ExitCode::from(EXIT_USAGE)
 }

@@ -98,9 +98,7 @@ async fn respond(message: Value, runner: &CommandRunner) -> Value {
     let (id, parameters) = (&message["id"], &message["params"]);
     let result = match message["method"].as_str().unwrap_or_default() {
         "initialize" => {
-            let wanted = VERSIONS
-                .into_iter()
-                .find(|version| parameters["protocolVersion"] == *version);
+            let wanted = VERSIONS.into_iter().find(|version| parameters["protocolVersion"] == *version);
             json!({
                 "protocolVersion": wanted.unwrap_or(VERSIONS[0]),
                 "capabilities": { "tools": {} },
@@ -115,10 +113,7 @@ async fn respond(message: Value, runner: &CommandRunner) -> Value {
         "tools/call" => {
             let arguments = &parameters["arguments"];
             let (text, is_error) = match parameters["name"].as_str().unwrap_or_default() {
-                "manual" => (
-                    manual::look_up(arguments["query"].as_str().unwrap_or_default()),
-                    false,
-                ),
+                "manual" => (manual::look_up(arguments["query"].as_str().unwrap_or_default()), false),
                 "inspect" => runner.call(Effect::Reads, arguments).await,
                 "change" => runner.call(Effect::Changes, arguments).await,
                 _ => ("There is no such tool.".to_owned(), true),
@@ -126,11 +121,7 @@ async fn respond(message: Value, runner: &CommandRunner) -> Value {
             json!({ "content": [{ "type": "text", "text": text }], "isError": is_error })
         }
         _ => {
-            return failure(
-                id,
-                METHOD_NOT_FOUND,
-                "This server does not have this method.",
-            );
+            return failure(id, METHOD_NOT_FOUND, "This server does not have this method.");
         }
     };
     json!({ "jsonrpc": "2.0", "id": id, "result": result })

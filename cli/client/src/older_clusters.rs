@@ -19,18 +19,13 @@ const REFUSALS_OF_FIRST_RELEASE: [&str; 4] = [
 /// The reason why a node has not closed its ports.
 pub(crate) fn firewall_failure(view: &NetworkView, node: NodeId) -> Option<String> {
     let subject = format!("node {node} (");
-    let problem = view
-        .problems
-        .iter()
-        .find(|problem| problem.contains(&subject))?;
+    let problem = view.problems.iter().find(|problem| problem.contains(&subject))?;
     Some(problem.split_once(" are open: ")?.1.to_owned())
 }
 
 /// True if maintenance is on.
 pub(crate) fn is_in_maintenance(view: &ApplicationView) -> bool {
-    view.routing
-        .iter()
-        .any(|line| line.starts_with("maintenance is on"))
+    view.routing.iter().any(|line| line.starts_with("maintenance is on"))
 }
 
 /// Explains the refusal of a package that this release supports: some nodes have not been upgraded yet.
@@ -52,8 +47,7 @@ mod tests {
     #[test]
     fn refusal_by_an_outdated_node_suggests_an_upgrade() {
         let next = |reason: &str| {
-            let error =
-                CommandError::new(code::JOB_FAILED, "deploy `shop`", reason).next("`pm why`");
+            let error = CommandError::new(code::JOB_FAILED, "deploy `shop`", reason).next("`pm why`");
             hint_at_old_cluster(error).next.clone().unwrap()
         };
 

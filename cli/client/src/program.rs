@@ -23,8 +23,7 @@ use crate::terminal::output::Output;
 static PROGRAM: OnceLock<Program> = OnceLock::new();
 
 /// The advice for most verbs of a server.
-pub(crate) const RUN_ON_SERVER: &str =
-    "run this command on the server; `pm up USER@HOST` sets up a server from here";
+pub(crate) const RUN_ON_SERVER: &str = "run this command on the server; `pm up USER@HOST` sets up a server from here";
 
 /// The program that the client is a part of.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,8 +72,7 @@ pub(crate) fn server(action: &str, instead: &str) -> CommandResult<&'static Serv
 }
 
 /// Opens and checks the backup from a given time, or else the newest.
-pub type BackupOpener =
-    Box<dyn Fn(Option<Timestamp>) -> LocalBoxFuture<'static, CommandResult<RestorableBackup>>>;
+pub type BackupOpener = Box<dyn Fn(Option<Timestamp>) -> LocalBoxFuture<'static, CommandResult<RestorableBackup>>>;
 
 /// A checked backup of a cluster, as `pm up --restore` needs it.
 #[derive(Debug)]
@@ -137,16 +135,13 @@ impl ServerArguments {
 
 impl Args for ServerArguments {
     fn augment_args(command: Command) -> Command {
-        let verb = ServerVerb::from_str(command.get_name(), false)
-            .expect("only a server's verbs have these arguments");
+        let verb = ServerVerb::from_str(command.get_name(), false).expect("only a server's verbs have these arguments");
         if let Some(server) = Program::current().server {
             return (server.add_arguments)(verb, command);
         }
         // Any flag is accepted, so that the user reads the real reason instead of "unexpected argument".
         let ignored = Arg::new("ignored").num_args(1..).allow_hyphen_values(true);
-        command
-            .arg(ignored.hide(true))
-            .after_help("This command needs the complete pm for Linux.")
+        command.arg(ignored.hide(true)).after_help("This command needs the complete pm for Linux.")
     }
 
     fn augment_args_for_update(command: Command) -> Command {

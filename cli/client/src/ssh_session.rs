@@ -33,14 +33,9 @@ const PIPE_CLOSE_WAIT_MS: u16 = 100;
 /// The command line of the session. No shell sees it.
 pub(crate) fn words() -> CommandResult<Vec<OsString>> {
     // `pm` has this path only in a sandbox.
-    if std::env::args_os()
-        .next()
-        .is_none_or(|program| program != service::PM)
-    {
+    if std::env::args_os().next().is_none_or(|program| program != service::PM) {
         let reason = "the node does not isolate applications, so the session would see its files";
-        return Err(
-            CommandError::failed(ACTION, reason).next("`pm node show` says what a node lacks")
-        );
+        return Err(CommandError::failed(ACTION, reason).next("`pm node show` says what a node lacks"));
     }
     let line = std::env::var(SESSION_COMMAND).unwrap_or_default();
     let words = common::launch::words(&line);
@@ -51,11 +46,7 @@ pub(crate) fn words() -> CommandResult<Vec<OsString>> {
         ["pm", ref rest @ ..] => rest.to_vec(),
         _ => typed,
     };
-    Ok(["pm"]
-        .into_iter()
-        .chain(typed)
-        .map(OsString::from)
-        .collect())
+    Ok(["pm"].into_iter().chain(typed).map(OsString::from).collect())
 }
 
 /// The verb that receives `git push` to `APP` or `WORKSPACE/APP`.
@@ -78,11 +69,7 @@ pub(crate) fn run(mut arguments: Arguments) -> CommandResult {
     }
     guard_input().map_err(|error| CommandError::file(ACTION, &error))?;
     let output = Output::new(global.format);
-    let require_developer = || {
-        with_connection(global, &(), async |cluster, ()| {
-            check_developer(cluster).await
-        })
-    };
+    let require_developer = || with_connection(global, &(), async |cluster, ()| check_developer(cluster).await);
     match &mut arguments.verb {
         Verb::New(verb) => return require_developer().and_then(|()| new::print_archive(verb)),
         Verb::Init(verb) => return require_developer().and_then(|()| init::print(verb, output)),
@@ -180,17 +167,9 @@ fn read_from_input(deploy: &mut DeployArguments) -> CommandResult {
 /// Refuses viewers before a command fetches or unpacks anything for them.
 async fn check_developer(cluster: &crate::connection::Connection) -> CommandResult {
     let identity = cluster.get(&WHOAMI, (), ACTION).await?;
-    if identity
-        .roles
-        .iter()
-        .any(|one| one.role >= UserRole::Developer)
-    {
+    if identity.roles.iter().any(|one| one.role >= UserRole::Developer) {
         return Ok(());
     }
-    let reason = format!(
-        "this command needs the role `developer`, which `{}` does not have",
-        identity.name
-    );
-    Err(CommandError::new("forbidden", ACTION, reason)
-        .next("ask an administrator for a role (`pm user role`)"))
+    let reason = format!("this command needs the role `developer`, which `{}` does not have", identity.name);
+    Err(CommandError::new("forbidden", ACTION, reason).next("ask an administrator for a role (`pm user role`)"))
 }

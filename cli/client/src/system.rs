@@ -17,6 +17,5 @@ pub(crate) const HAS_PROC: bool = !IS_MACOS;
 
 /// 32 random bytes in hexadecimal.
 pub(crate) fn random_text() -> CommandResult<String> {
-    host::random_text()
-        .map_err(|error| CommandError::failed("generate random bytes", error.to_string()))
+    host::random_text().map_err(|error| CommandError::failed("generate random bytes", error.to_string()))
 }

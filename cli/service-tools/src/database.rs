@@ -44,11 +44,9 @@ impl Database {
     pub(super) fn supports(&self, task: ClientTask) -> bool {
         match task {
             ClientTask::Shell | ClientTask::Url | ClientTask::Connect => true,
-            ClientTask::Export
-            | ClientTask::Import
-            | ClientTask::Backup
-            | ClientTask::Restore
-            | ClientTask::Test => !self.kind.client.export.is_empty(),
+            ClientTask::Export | ClientTask::Import | ClientTask::Backup | ClientTask::Restore | ClientTask::Test => {
+                !self.kind.client.export.is_empty()
+            }
             ClientTask::Load
             | ClientTask::Swap
             | ClientTask::Discard
@@ -68,10 +66,8 @@ impl Database {
         let title = self.kind.title;
         let runs_in_image = self.kind.client.shell.is_empty();
         match task {
-            ClientTask::Shell if runs_in_image => Err(failed(format!(
-                "the shell of a {title} runs beside its server"
-            ))
-            .next("run `pm service shell` for the application that the service belongs to")),
+            ClientTask::Shell if runs_in_image => Err(failed(format!("the shell of a {title} runs beside its server"))
+                .next("run `pm service shell` for the application that the service belongs to")),
             ClientTask::Shell => Err(self.exec(self.command(self.kind.client.shell))),
             ClientTask::Url => self.print_url(),
             ClientTask::Connect => self.connect(),
@@ -110,17 +106,10 @@ impl Database {
 
     /// The `PATH` with the programs that match the server, and without those for the application's other servers.
     fn search_path(&self) -> String {
-        let (own, path) = (
-            self.text(PROGRAMS_CREDENTIAL),
-            std::env::var("PATH").unwrap_or_default(),
-        );
-        let others = path
-            .split(':')
-            .filter(|directory| !directory.starts_with(DIRECTORY));
-        let all: Vec<&str> = std::iter::once(own.as_str())
-            .chain(others)
-            .filter(|directory| !directory.is_empty())
-            .collect();
+        let (own, path) = (self.text(PROGRAMS_CREDENTIAL), std::env::var("PATH").unwrap_or_default());
+        let others = path.split(':').filter(|directory| !directory.starts_with(DIRECTORY));
+        let all: Vec<&str> =
+            std::iter::once(own.as_str()).chain(others).filter(|directory| !directory.is_empty()).collect();
         all.join(":")
     }
 
@@ -137,9 +126,8 @@ impl Database {
 
     pub(super) fn spawn_error(&self, program: &str, error: &io::Error) -> ToolError {
         let package = self.kind.client.package;
-        failed(format!("could not start {program} on the node: {error}")).next(format!(
-            "install it on all nodes with a heart: apt-get install {package}"
-        ))
+        failed(format!("could not start {program} on the node: {error}"))
+            .next(format!("install it on all nodes with a heart: apt-get install {package}"))
     }
 
     pub(super) fn exec(&self, mut command: Command) -> ToolError {
@@ -176,9 +164,7 @@ impl Database {
     fn connect(&self) -> Result<(), ToolError> {
         let (host, port) = (self.text("hostname"), self.text("port"));
         let io_error = |error: io::Error| failed(format!("{host}:{port}: {error}"));
-        let port = port
-            .parse()
-            .map_err(|_| failed("the service has no port"))?;
+        let port = port.parse().map_err(|_| failed("the service has no port"))?;
         let mut incoming = TcpStream::connect((host.as_str(), port)).map_err(io_error)?;
         let mut outgoing = incoming.try_clone().map_err(io_error)?;
         std::thread::spawn(move || {
@@ -208,9 +194,7 @@ pub(super) fn wait(program: &str, child: &mut Child) -> Result<(), ToolError> {
     if status.success() {
         return Ok(());
     }
-    Err(failed(format!(
-        "{program} ended with {status}; its own message is above"
-    )))
+    Err(failed(format!("{program} ended with {status}; its own message is above")))
 }
 
 /// Prints a message for the user, although nothing failed.

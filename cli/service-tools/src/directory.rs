@@ -40,8 +40,9 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
             let error = Command::new("bash").current_dir(path).exec();
             Err(failed(format!("could not start bash: {error}")))
         }
-        (ClientTask::List | ClientTask::Read, ..) => browse::run(task, path)
-            .map_err(|error| failed(format!("could not read that path: {error}"))),
+        (ClientTask::List | ClientTask::Read, ..) => {
+            browse::run(task, path).map_err(|error| failed(format!("could not read that path: {error}")))
+        }
         (ClientTask::Export, ..) => export(path),
         (ClientTask::Backup, ..) => back_up(path),
         (ClientTask::Import, ..) => import(path),
@@ -55,8 +56,7 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
         (ClientTask::Load, _, Some(number)) => open(path)?.load(number, unpack),
         (ClientTask::Test, ..) => open(path)?.with_scratch(|scratch| {
             unpack(scratch)?;
-            let files = count_files(scratch)
-                .map_err(|error| failed(format!("could not count the files: {error}")))?;
+            let files = count_files(scratch).map_err(|error| failed(format!("could not count the files: {error}")))?;
             print_contents(&[(files, "file")])
         }),
         (ClientTask::Swap, Some(kept), Some(number)) => {
@@ -71,9 +71,7 @@ pub(super) fn run(task: ClientTask, path: &Path, selector: &DataSelector) -> Res
         (ClientTask::Load | ClientTask::Swap | ClientTask::Discard, ..) => {
             Err(failed("`--with` and `--keep` must choose the files"))
         }
-        _ => Err(failed(
-            "the service is a directory: use `pm service export` and `import`",
-        )),
+        _ => Err(failed("the service is a directory: use `pm service export` and `import`")),
     }
 }
 
@@ -103,10 +101,9 @@ fn export(path: &Path) -> Result<(), ToolError> {
     let mut copies = Copies::new().map_err(copy_error)?;
     match copies.add_databases_of(&part).first() {
         // A schedule would delete backups of the undamaged database to make room for this one.
-        Some((database, reason)) => Err(failed(format!(
-            "could not copy the SQLite database `{}`: {reason}",
-            database.display()
-        ))),
+        Some((database, reason)) => {
+            Err(failed(format!("could not copy the SQLite database `{}`: {reason}", database.display())))
+        }
         None => archive::pack(&[part], &copies, io::stdout().lock()),
     }
 }
@@ -148,16 +145,8 @@ fn open(path: &Path) -> Result<KeptFiles, ToolError> {
 }
 
 fn print_size(files: &KeptFiles, number: u64) -> Result<(), ToolError> {
-    let written = writeln!(
-        io::stdout(),
-        "{}",
-        host::directory_size(&files.replaced_path(number))
-    );
-    written.map_err(|error| {
-        failed(format!(
-            "could not write the size of the old files: {error}"
-        ))
-    })
+    let written = writeln!(io::stdout(), "{}", host::directory_size(&files.replaced_path(number)));
+    written.map_err(|error| failed(format!("could not write the size of the old files: {error}")))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]

@@ -135,11 +135,7 @@ impl From<ScriptError> for CopyError {
 
 /// Copies a dump, and fails if its end is missing. Line numbers do not change, because the client's errors refer to
 /// them.
-pub(super) fn copy<R: Rules>(
-    input: impl Read,
-    rules: &mut R,
-    output: &mut impl Write,
-) -> Result<(), CopyError> {
+pub(super) fn copy<R: Rules>(input: impl Read, rules: &mut R, output: &mut impl Write) -> Result<(), CopyError> {
     let mut script = Script::new(R::DIALECT, input);
     let mut progress = ImportProgress::default();
     while let Some(fragment) = script.next()? {
@@ -148,9 +144,7 @@ pub(super) fn copy<R: Rules>(
         let text = match &decision {
             Decision::Keep => fragment.text(),
             Decision::Replace(text) => text,
-            Decision::LeaveOut | Decision::Database(_) => {
-                &vec![b'\n'; count_lines(fragment.text())]
-            }
+            Decision::LeaveOut | Decision::Database(_) => &vec![b'\n'; count_lines(fragment.text())],
         };
         output.write_all(text)?;
         if let Fragment::Statement(statement) = fragment
@@ -176,11 +170,7 @@ struct ImportProgress {
 }
 
 impl ImportProgress {
-    fn decide<R: Rules>(
-        &mut self,
-        fragment: &Fragment<'_>,
-        rules: &mut R,
-    ) -> Result<Decision, String> {
+    fn decide<R: Rules>(&mut self, fragment: &Fragment<'_>, rules: &mut R) -> Result<Decision, String> {
         let (decision, line) = match fragment {
             Fragment::Space(_) => return Ok(Decision::Keep),
             Fragment::More(_) if !self.is_skipping => return Ok(Decision::Keep),
@@ -193,9 +183,7 @@ impl ImportProgress {
                 let text = String::from_utf8_lossy(text);
                 (rules.decide_command(text.trim()), *line)
             }
-            Fragment::Statement(statement) => {
-                (self.decide_statement(statement, rules), statement.line)
-            }
+            Fragment::Statement(statement) => (self.decide_statement(statement, rules), statement.line),
         };
         let decision = decision.map_err(|reason| format!("line {line}: {reason}"))?;
         self.is_skipping = decision == Decision::LeaveOut;
@@ -205,34 +193,22 @@ impl ImportProgress {
         Ok(decision)
     }
 
-    fn decide_statement<R: Rules>(
-        &mut self,
-        statement: &Statement<'_>,
-        rules: &mut R,
-    ) -> Result<Decision, String> {
+    fn decide_statement<R: Rules>(&mut self, statement: &Statement<'_>, rules: &mut R) -> Result<Decision, String> {
         self.has_statements = true;
         let is_data = DATA.iter().any(|verb| statement.is(verb));
-        let head = if is_data {
-            String::new()
-        } else {
-            statement.head()
-        };
+        let head = if is_data { String::new() } else { statement.head() };
         let has_prefix = |begin: &&str| head.starts_with(*begin);
         // A single line that a person typed also works without a semicolon.
         let last_line = statement.line + count_lines(statement.text.trim_ascii_end()) as u64;
         if statement.end == StatementEnd::AtEndOfScript && last_line > 1 {
             return Err(
-                "the dump is incomplete: it ends within this statement. If that is all of it, add a `;`".to_owned(),
+                "the dump is incomplete: it ends within this statement. If that is all of it, add a `;`".to_owned()
             );
         }
         if is_data {
             self.databases.use_current()?;
             rules.observe_data(statement);
-            return Ok(if R::HAS_ROWS {
-                Decision::Keep
-            } else {
-                Decision::LeaveOut
-            });
+            return Ok(if R::HAS_ROWS { Decision::Keep } else { Decision::LeaveOut });
         }
         self.complete.observe(&head);
         if BEGIN.iter().any(has_prefix) {
@@ -251,14 +227,10 @@ impl ImportProgress {
     /// Fails if the end of the dump is missing.
     fn finish(&self) -> Result<(), String> {
         if let Some(end) = self.complete.missing() {
-            return Err(format!(
-                "the dump is incomplete: `{end}`, its last line, is missing"
-            ));
+            return Err(format!("the dump is incomplete: `{end}`, its last line, is missing"));
         }
         if let Some(line) = self.transaction {
-            return Err(format!(
-                "the dump is incomplete: the transaction of line {line} has no `COMMIT`"
-            ));
+            return Err(format!("the dump is incomplete: the transaction of line {line} has no `COMMIT`"));
         }
         match self.has_statements {
             true => Ok(()),
@@ -273,19 +245,17 @@ mod tests {
     use super::postgres::Postgres;
     use super::*;
 
-    const MARIADB: &str = "10.11.19-MariaDB\nutf8mb4_general_ci\tutf8mb4\nuca1400_nopad_ai_ci\tNULL\nutf8mb4_bin\tutf8mb4\n";
-    const MYSQL_8: &str = "8.0.44\nutf8mb4_general_ci\tutf8mb4\nutf8mb4_0900_ai_ci\tutf8mb4\nutf8mb4_0900_as_cs\tutf8mb4\n";
-    const POSTGRES: &str =
-        "setting lock_timeout\nsetting row_security\ntable public.spatial_ref_sys\n";
+    const MARIADB: &str =
+        "10.11.19-MariaDB\nutf8mb4_general_ci\tutf8mb4\nuca1400_nopad_ai_ci\tNULL\nutf8mb4_bin\tutf8mb4\n";
+    const MYSQL_8: &str =
+        "8.0.44\nutf8mb4_general_ci\tutf8mb4\nutf8mb4_0900_ai_ci\tutf8mb4\nutf8mb4_0900_as_cs\tutf8mb4\n";
+    const POSTGRES: &str = "setting lock_timeout\nsetting row_security\ntable public.spatial_ref_sys\n";
 
     /// The text for the client and the messages for the user; or why the dump is refused.
     fn import(mut rules: impl Rules, dump: &str) -> Result<(String, Vec<String>), String> {
         let mut output = Vec::new();
         match copy(dump.as_bytes(), &mut rules, &mut output) {
-            Ok(()) => Ok((
-                String::from_utf8_lossy(&output).into_owned(),
-                rules.notices(),
-            )),
+            Ok(()) => Ok((String::from_utf8_lossy(&output).into_owned(), rules.notices())),
             Err(CopyError::Refused(reason)) => Err(reason),
             Err(CopyError::ClientEnded) => panic!("it takes everything"),
         }
@@ -294,11 +264,7 @@ mod tests {
     /// The lines that PostgreSQL gets.
     fn postgres(dump: &str) -> Vec<String> {
         let (sql, _) = import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
-        assert_eq!(
-            sql.matches('\n').count(),
-            dump.matches('\n').count(),
-            "lines keep their numbers"
-        );
+        assert_eq!(sql.matches('\n').count(), dump.matches('\n').count(), "lines keep their numbers");
         let lines = sql.lines().filter(|line| !line.trim().is_empty());
         lines.map(str::to_owned).collect()
     }
@@ -312,16 +278,9 @@ mod tests {
         let dump = "CREATE INDEX a ON b (c);\nCOPY public.b (c) FROM stdin;\n1\n\\.\nINSERT INTO b VALUES (2);\n\
                     ALTER TABLE b ADD CHECK (c > 0);\n";
 
-        let (sql, _) = import(
-            SchemaOnly(&mut Postgres::new(POSTGRES, LoadPurpose::Import)),
-            dump,
-        )
-        .unwrap();
+        let (sql, _) = import(SchemaOnly(&mut Postgres::new(POSTGRES, LoadPurpose::Import)), dump).unwrap();
 
-        assert_eq!(
-            sql,
-            "CREATE INDEX a ON b (c);\n\n\n\n\nALTER TABLE b ADD CHECK (c > 0);\n"
-        );
+        assert_eq!(sql, "CREATE INDEX a ON b (c);\n\n\n\n\nALTER TABLE b ADD CHECK (c > 0);\n");
     }
 
     fn refused<T>(result: Result<T, String>) -> String {
@@ -334,12 +293,10 @@ mod tests {
                     CREATE DEFINER=`root`@`%` VIEW v;\nUSE a;\n-- MySQL dump 10\nutf8mb4_0900_ai_ci\n";
         let rows = format!("INSERT INTO a VALUES\n('{text}'),\n('{text}');\n");
         let copy = format!("COPY a (t) FROM stdin;{text}\\.\n");
-        let body =
-            format!("CREATE TABLE IF NOT EXISTS a (t text DEFAULT '{text}');\nDO $a${text}$a$;\n");
+        let body = format!("CREATE TABLE IF NOT EXISTS a (t text DEFAULT '{text}');\nDO $a${text}$a$;\n");
 
         for dump in [&rows, &copy, &body] {
-            let (sql, notices) =
-                import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
+            let (sql, notices) = import(Postgres::new(POSTGRES, LoadPurpose::Import), dump).unwrap();
             assert_eq!((&sql, notices), (dump, Vec::new()));
         }
         let procedure = format!("CREATE PROCEDURE a() SELECT '{text}';\n");
@@ -360,11 +317,7 @@ mod tests {
             COMMENT ON EXTENSION postgis IS 'shapes\nand places';\n\
             BEGIN;\nSELECT pg_catalog.lo_open('1', 131072);\nCOMMIT;\n\
             COPY public.spatial_ref_sys (srid) FROM stdin;\n1\n\\.\nSELECT 1;\n";
-        let expected = [
-            "SET row_security = off;",
-            "SELECT pg_catalog.lo_open('1', 131072);",
-            "SELECT 1;",
-        ];
+        let expected = ["SET row_security = off;", "SELECT pg_catalog.lo_open('1', 131072);", "SELECT 1;"];
         assert_eq!(postgres(dump), expected);
     }
 
@@ -389,11 +342,7 @@ mod tests {
         let [sql] = &postgres(policy)[..] else {
             panic!("one line");
         };
-        assert!(
-            sql.starts_with("DO $pm$ BEGIN CREATE POLICY")
-                && sql.contains("(true); EXCEPTION WHEN"),
-            "{sql}"
-        );
+        assert!(sql.starts_with("DO $pm$ BEGIN CREATE POLICY") && sql.contains("(true); EXCEPTION WHEN"), "{sql}");
     }
 
     #[test]
@@ -413,9 +362,7 @@ mod tests {
     #[test]
     fn unsupported_collations_and_modes_are_substituted() {
         let table = |collation: &str| {
-            format!(
-                "CREATE TABLE `a` (`b` text COMMENT 'utf8mb4_0900_ai_ci') COLLATE={collation};\n"
-            )
+            format!("CREATE TABLE `a` (`b` text COMMENT 'utf8mb4_0900_ai_ci') COLLATE={collation};\n")
         };
         let mode = |modes: &str| format!("/*!50003 SET sql_mode = '{modes}' */ ;\n");
 
@@ -424,18 +371,10 @@ mod tests {
         assert_eq!(sql, table("utf8mb4_uca1400_nopad_ai_ci"));
         assert_eq!(
             notices,
-            [
-                "the server has no collation `utf8mb4_0900_ai_ci`: used `utf8mb4_uca1400_nopad_ai_ci` instead"
-            ]
+            ["the server has no collation `utf8mb4_0900_ai_ci`: used `utf8mb4_uca1400_nopad_ai_ci` instead"]
         );
-        assert_eq!(
-            mysql(MARIADB, &table("utf8mb4_0900_as_cs")),
-            table("utf8mb4_bin")
-        );
-        assert_eq!(
-            mysql(MYSQL_8, &table("utf8mb4_uca1400_ai_ci")),
-            table("utf8mb4_0900_ai_ci")
-        );
+        assert_eq!(mysql(MARIADB, &table("utf8mb4_0900_as_cs")), table("utf8mb4_bin"));
+        assert_eq!(mysql(MYSQL_8, &table("utf8mb4_uca1400_ai_ci")), table("utf8mb4_0900_ai_ci"));
         let modes = mode("ANSI,NO_AUTO_CREATE_USER,NO_ZERO_DATE");
         assert_eq!(mysql(MYSQL_8, &modes), mode("ANSI,NO_ZERO_DATE"));
         assert_eq!(mysql(MARIADB, &modes), modes);
@@ -443,24 +382,14 @@ mod tests {
 
     #[test]
     fn truncated_dump_is_refused() {
-        let postgres =
-            |dump: &str| refused(import(Postgres::new(POSTGRES, LoadPurpose::Import), dump));
+        let postgres = |dump: &str| refused(import(Postgres::new(POSTGRES, LoadPurpose::Import), dump));
         let mysql = |dump: &str| refused(import(Mysql::new(MARIADB), dump));
-        let (begin, end) = (
-            "-- PostgreSQL database dump\n",
-            "-- PostgreSQL database dump complete\n",
-        );
+        let (begin, end) = ("-- PostgreSQL database dump\n", "-- PostgreSQL database dump complete\n");
         let half = "the dump is incomplete: `-- PostgreSQL database dump complete`, its last line, is missing";
 
         assert_eq!(postgres(&format!("--\r\n{begin}SELECT 1;\n")), half);
-        assert_eq!(
-            postgres(&format!("{begin}SELECT 1;\n{begin}SELECT 1;\n{end}")),
-            half
-        );
-        assert_eq!(
-            postgres(&format!("{begin}SELECT 1;\n{end}{begin}SELECT 1;\n{end}")),
-            "accepted"
-        );
+        assert_eq!(postgres(&format!("{begin}SELECT 1;\n{begin}SELECT 1;\n{end}")), half);
+        assert_eq!(postgres(&format!("{begin}SELECT 1;\n{end}{begin}SELECT 1;\n{end}")), "accepted");
         assert!(postgres("BEGIN;\nDELETE FROM a;\n").contains("line 1 has no `COMMIT`"));
         assert!(postgres("SELECT 1;\nDELETE FROM a").contains("line 2: the dump is incomplete"));
         assert_eq!(postgres("DELETE FROM a\n"), "accepted", "typed in one line");
@@ -474,24 +403,15 @@ mod tests {
 
     #[test]
     fn a_dump_of_several_databases_is_refused() {
-        let postgres = "CREATE ROLE a;\n\\connect template1\nSET lock_timeout = 0;\n\\connect shop\nCREATE TABLE a ();\n";
-        assert_eq!(
-            refused(import(
-                Postgres::new(POSTGRES, LoadPurpose::Import),
-                postgres
-            )),
-            "accepted"
-        );
+        let postgres =
+            "CREATE ROLE a;\n\\connect template1\nSET lock_timeout = 0;\n\\connect shop\nCREATE TABLE a ();\n";
+        assert_eq!(refused(import(Postgres::new(POSTGRES, LoadPurpose::Import), postgres)), "accepted");
         let reason = refused(import(
             Postgres::new(POSTGRES, LoadPurpose::Import),
             &format!("{postgres}\\connect blog\nCREATE TABLE a ();\n"),
         ));
-        assert!(
-            reason.contains("line 7: the dump has several databases, `shop` and `blog`"),
-            "{reason}"
-        );
-        let mysql =
-            "USE `shop`;\nINSERT INTO a VALUES (1);\nUSE `blog`;\nINSERT INTO a VALUES (1);\n";
+        assert!(reason.contains("line 7: the dump has several databases, `shop` and `blog`"), "{reason}");
+        let mysql = "USE `shop`;\nINSERT INTO a VALUES (1);\nUSE `blog`;\nINSERT INTO a VALUES (1);\n";
         let reason = refused(import(Mysql::new(MARIADB), mysql));
         assert!(reason.contains("`shop` and `blog`"), "{reason}");
     }

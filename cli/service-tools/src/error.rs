@@ -14,11 +14,7 @@ pub struct ToolError {
 
 impl ToolError {
     pub(crate) fn new(action: &'static str, reason: impl Into<String>) -> Self {
-        Self {
-            action,
-            reason: reason.into(),
-            next: None,
-        }
+        Self { action, reason: reason.into(), next: None }
     }
 
     /// Adds the user's next step.

@@ -96,9 +96,7 @@ fn read_line(from: &mut impl BufRead) -> io::Result<Option<String>> {
 
 /// Replaces a prefix such as `psql:<stdin>:12: ` with `line 12: `.
 fn split_location(line: &str) -> (String, &str) {
-    let location = line
-        .strip_prefix("psql:<stdin>:")
-        .and_then(|rest| rest.split_once(": "));
+    let location = line.strip_prefix("psql:<stdin>:").and_then(|rest| rest.split_once(": "));
     match location {
         Some((number, text)) => (format!("line {number}: "), text),
         None => (String::new(), line),
@@ -121,8 +119,7 @@ mod tests {
     #[test]
     fn the_reason_comes_first_and_the_statement_is_short() {
         let data = "x".repeat(5_000_000);
-        let statement =
-            format!("INSERT INTO people VALUES (1, '\nERROR 1 in the text\n{data}\n{data}')");
+        let statement = format!("INSERT INTO people VALUES (1, '\nERROR 1 in the text\n{data}\n{data}')");
         let mysql = format!(
             "--------------\n{statement}\n--------------\n\nERROR 1062 (23000) at line 7: Duplicate entry '1'\n"
         );
@@ -136,12 +133,13 @@ mod tests {
         let (psql, warnings) = read(&psql);
 
         assert!(
-            mysql.starts_with(
-                "ERROR 1062 (23000) at line 7: Duplicate entry '1'\nin: INSERT INTO people"
-            ),
+            mysql.starts_with("ERROR 1062 (23000) at line 7: Duplicate entry '1'\nin: INSERT INTO people"),
             "{mysql}"
         );
-        assert!(psql.starts_with("line 7: duplicate key\nDETAIL:  Key (id)=(1) already exists.\nin: INSERT INTO people"), "{psql}");
+        assert!(
+            psql.starts_with("line 7: duplicate key\nDETAIL:  Key (id)=(1) already exists.\nin: INSERT INTO people"),
+            "{psql}"
+        );
         assert!(mysql.len() < 400 && psql.len() < 400);
         assert_eq!(warnings, ["line 3: left out: role \"anon\" does not exist"]);
     }

@@ -25,23 +25,14 @@ const PACKED: [(&[u8], &str); 8] = [
 ];
 /// The first bytes of files that are not SQL, in lower case.
 const OTHERS: [(&str, &str); 8] = [
-    (
-        "sqlite format 3\0",
-        "an SQLite database: write it as SQL with `sqlite3 FILE .dump`, and adapt that",
-    ),
+    ("sqlite format 3\0", "an SQLite database: write it as SQL with `sqlite3 FILE .dump`, and adapt that"),
     ("redis0", "a dump of Redis"),
-    (
-        "<!doctype html",
-        "an HTML page: the download may need a login",
-    ),
+    ("<!doctype html", "an HTML page: the download may need a login"),
     ("<html", "an HTML page: the download may need a login"),
     ("<?xml", "XML: export the database as SQL"),
     ("{", "JSON: export the database as SQL"),
     ("[", "JSON: export the database as SQL"),
-    (
-        "xbstck",
-        "a backup of the server's files: make a dump with `mysqldump`",
-    ),
+    ("xbstck", "a backup of the server's files: make a dump with `mysqldump`"),
 ];
 /// The beginning of one of the first lines of a dump, and the protocol of its database.
 const DUMPS: [(&str, &str); 5] = [
@@ -87,27 +78,17 @@ fn other(head: &[u8], protocol: &str) -> Option<String> {
     let text = String::from_utf8_lossy(head);
     let text = text.trim_start();
     let lowercase = text.to_ascii_lowercase();
-    let other = OTHERS
-        .iter()
-        .find(|(prefix, _)| lowercase.starts_with(prefix));
+    let other = OTHERS.iter().find(|(prefix, _)| lowercase.starts_with(prefix));
     if let Some((_, what)) = other {
         return Some((*what).to_owned());
     }
-    let has_line = |prefix: &str| {
-        text.lines()
-            .take(DUMP_LINES)
-            .any(|line| line.starts_with(prefix))
-    };
+    let has_line = |prefix: &str| text.lines().take(DUMP_LINES).any(|line| line.starts_with(prefix));
     match DUMPS.iter().find(|(prefix, _)| has_line(prefix)) {
-        Some((_, "mysql")) if protocol == "pgsql" => Some(
-            "a dump of MySQL, but the database is PostgreSQL: pgloader can convert it".to_owned(),
-        ),
-        Some((_, "pgsql")) if protocol == "mysql" => {
-            Some("a dump of PostgreSQL, but the database is MySQL".to_owned())
+        Some((_, "mysql")) if protocol == "pgsql" => {
+            Some("a dump of MySQL, but the database is PostgreSQL: pgloader can convert it".to_owned())
         }
-        _ => is_table(text).then(|| {
-            "a table such as CSV: import it with a program of your application".to_owned()
-        }),
+        Some((_, "pgsql")) if protocol == "mysql" => Some("a dump of PostgreSQL, but the database is MySQL".to_owned()),
+        _ => is_table(text).then(|| "a table such as CSV: import it with a program of your application".to_owned()),
     }
 }
 
@@ -123,12 +104,8 @@ fn is_table(text: &str) -> bool {
     };
     let (cell, rest) = first.split_at(end);
     let separator = &rest[..1];
-    let is_word = !cell
-        .trim_matches('"')
-        .contains(|letter: char| !letter.is_alphanumeric() && letter != '_');
-    is_word
-        && rest.len() > 1
-        && first.matches(separator).count() == second.matches(separator).count()
+    let is_word = !cell.trim_matches('"').contains(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    is_word && rest.len() > 1 && first.matches(separator).count() == second.matches(separator).count()
 }
 
 /// Returns the beginning of a file, and a reader for all of it.
@@ -152,8 +129,7 @@ mod tests {
     use super::*;
 
     fn read(file: &[u8], protocol: &str) -> Result<String, String> {
-        let input =
-            open(Cursor::new(file.to_vec()), protocol).map_err(|error| error.to_string())?;
+        let input = open(Cursor::new(file.to_vec()), protocol).map_err(|error| error.to_string())?;
         let DumpFile::Sql(mut sql) = input else {
             return Err("an archive".to_owned());
         };
@@ -169,10 +145,7 @@ mod tests {
     #[test]
     fn dumps_with_other_encodings_and_line_endings_are_read() {
         // The text is longer than what is decoded at once, with a surrogate pair across the border.
-        let dump = format!(
-            "-- Müller\nINSERT INTO a VALUES ('{}');\n",
-            "🙂x".repeat(30_000)
-        );
+        let dump = format!("-- Müller\nINSERT INTO a VALUES ('{}');\n", "🙂x".repeat(30_000));
         let with_bom = format!("\u{feff}{dump}");
         let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
         packed.write_all(with_bom.as_bytes()).unwrap();
@@ -189,57 +162,31 @@ mod tests {
             assert!(read(file, "pgsql").as_ref() == Ok(&dump), "file {number}");
         }
         let windows = dump.replace('\n', "\r\n");
-        assert_eq!(
-            read(windows.as_bytes(), "pgsql"),
-            Ok(windows),
-            "strings keep their line ends"
-        );
+        assert_eq!(read(windows.as_bytes(), "pgsql"), Ok(windows), "strings keep their line ends");
     }
 
     #[test]
     fn text_garbled_by_powershell_is_not_imported() {
         let file = |text: &str| read(&utf_16(text, u16::to_le_bytes), "pgsql");
-        assert!(
-            file("SELECT 'M├╝ller';")
-                .unwrap_err()
-                .contains("PowerShell")
-        );
-        assert!(
-            file("SELECT 'stra├ƒe';")
-                .unwrap_err()
-                .contains("PowerShell")
-        );
+        assert!(file("SELECT 'M├╝ller';").unwrap_err().contains("PowerShell"));
+        assert!(file("SELECT 'stra├ƒe';").unwrap_err().contains("PowerShell"));
         assert!(file("SELECT '├── src ├ a';").is_ok());
     }
 
     #[test]
     fn files_that_are_not_dumps_are_reported() {
         let reason = |file: &[u8]| read(file, "pgsql").unwrap_err();
-        assert_eq!(
-            reason(b"\xfd7zXZ\0\0"),
-            "this file is compressed with xz: unpack it first"
-        );
-        assert_eq!(
-            reason(b"PK\x03\x04.."),
-            "this file is compressed with zip: unpack it first"
-        );
+        assert_eq!(reason(b"\xfd7zXZ\0\0"), "this file is compressed with xz: unpack it first");
+        assert_eq!(reason(b"PK\x03\x04.."), "this file is compressed with zip: unpack it first");
         assert!(reason(b"SQLite format 3\0").contains("SQLite"));
         assert!(reason(b"REDIS0011").contains("Redis"));
         assert!(reason(b"\n<!DOCTYPE html><html>").contains("HTML"));
         assert!(reason(b"id;name\n1;a\n").contains("CSV"));
         assert!(reason(b"\"id\",\"name\"\n1,a\n").contains("CSV"));
         assert!(reason(b"-- MySQL dump 10.13\n").contains("of MySQL"));
-        assert!(
-            read(b"PGDMP...", "mysql")
-                .unwrap_err()
-                .contains("of PostgreSQL")
-        );
+        assert!(read(b"PGDMP...", "mysql").unwrap_err().contains("of PostgreSQL"));
         assert_eq!(reason(b"PGDMP..."), "an archive");
-        for sql in [
-            "BEGIN;\nCOMMIT;\n",
-            "SELECT\t1,\n\t2;\n",
-            "insert into a values (1, 2);\nselect 1, 2;",
-        ] {
+        for sql in ["BEGIN;\nCOMMIT;\n", "SELECT\t1,\n\t2;\n", "insert into a values (1, 2);\nselect 1, 2;"] {
             assert_eq!(read(sql.as_bytes(), "mysql").as_deref(), Ok(sql));
         }
     }

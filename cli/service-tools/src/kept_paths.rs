@@ -37,14 +37,8 @@ fn run(words: &[String]) -> io::Result<()> {
     let [step, root, arguments @ ..] = words else {
         return Err(usage());
     };
-    let store = Store {
-        root: root.into(),
-        stage: Path::new(root).join(STAGE),
-    };
-    let paths: Vec<&Path> = arguments
-        .iter()
-        .map(|path| Path::new(path.trim_end_matches('/')))
-        .collect();
+    let store = Store { root: root.into(), stage: Path::new(root).join(STAGE) };
+    let paths: Vec<&Path> = arguments.iter().map(|path| Path::new(path.trim_end_matches('/'))).collect();
     let outcome = match step.as_str() {
         "first" => remove_if_present(&store.stage).and_then(|()| store.collect(&paths)),
         "collect" => store.collect(&paths),
@@ -97,8 +91,7 @@ impl Store {
         }
         // The links of files that are already kept would lead to themselves.
         for file in files_below(&copies)? {
-            if fs::read_link(copies.join(&file)).is_ok_and(|target| target == self.root.join(&file))
-            {
+            if fs::read_link(copies.join(&file)).is_ok_and(|target| target == self.root.join(&file)) {
                 fs::remove_file(copies.join(file))?;
             }
         }
@@ -108,15 +101,10 @@ impl Store {
     /// Adds the files of earlier instances. No current instance has written them, so they only replace the package's.
     fn recover(&self, paths: &[&Path]) -> io::Result<()> {
         let earlier = self.root.join(EARLIER_FILES);
-        let is_new =
-            |path: &&Path| !exists(&self.root.join(path)) && !exists(&self.collected().join(path));
+        let is_new = |path: &&Path| !exists(&self.root.join(path)) && !exists(&self.collected().join(path));
         self.collect(&Vec::from_iter(paths.iter().copied().filter(is_new)))?;
         merge(&earlier.join("files"), &self.collected(), Replacing::All)?;
-        self.set_aside(
-            &earlier,
-            "earlier",
-            "several instances had written the same files; the older ones are in",
-        )
+        self.set_aside(&earlier, "earlier", "several instances had written the same files; the older ones are in")
     }
 
     /// Moves the collected files into the store, once they are on disk. Files that the store has are never replaced.
@@ -138,8 +126,7 @@ impl Store {
             return remove_if_present(rest);
         }
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let mut names =
-            (now..u64::MAX).map(|time| self.root.join(format!(".pm-not-carried-{time}-{label}")));
+        let mut names = (now..u64::MAX).map(|time| self.root.join(format!(".pm-not-carried-{time}-{label}")));
         let aside = names.find(|name| !exists(name)).unwrap_or_default();
         fs::rename(rest, &aside)?;
         writeln!(io::stderr(), "{message} {}", aside.display())
@@ -160,15 +147,9 @@ impl Store {
     /// Creates the directories for a path, and returns its place in the store.
     fn create(&self, path: &Path, argument: &str) -> io::Result<PathBuf> {
         let kept = self.root.join(path);
-        let mut parents = path
-            .ancestors()
-            .skip(1)
-            .filter(|parent| parent.file_name().is_some());
+        let mut parents = path.ancestors().skip(1).filter(|parent| parent.file_name().is_some());
         if parents.any(|parent| self.root.join(parent).is_symlink()) {
-            let reason = format!(
-                "a directory above {} is a link: replace it with a directory",
-                kept.display()
-            );
+            let reason = format!("a directory above {} is a link: replace it with a directory", kept.display());
             return Err(io::Error::other(reason));
         }
         create_parent(&kept)?;
@@ -183,26 +164,17 @@ impl Store {
 fn copy(path: &Path, directory: &Path) -> io::Result<()> {
     let target = directory.join(path);
     create_parent(&target)?;
-    let output = Command::new("cp")
-        .args(["-aHT", "--"])
-        .args([path, &target])
-        .output()?;
+    let output = Command::new("cp").args(["-aHT", "--"]).args([path, &target]).output()?;
     if output.status.success() {
         return Ok(());
     }
-    Err(io::Error::other(
-        String::from_utf8_lossy(&output.stderr).trim(),
-    ))
+    Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()))
 }
 
 fn create_parent(path: &Path) -> io::Result<PathBuf> {
     let parent = Path::new(".").join(path).with_file_name("");
-    fs::create_dir_all(&parent).map_err(|error| {
-        io::Error::new(
-            error.kind(),
-            format!("could not create {}: {error}", parent.display()),
-        )
-    })?;
+    fs::create_dir_all(&parent)
+        .map_err(|error| io::Error::new(error.kind(), format!("could not create {}: {error}", parent.display())))?;
     Ok(parent)
 }
 
@@ -212,15 +184,8 @@ fn make_mount_point(path: &Path) -> io::Result<()> {
     let mut point = path.to_owned();
     if fs::read_link(path).is_ok_and(|target| target.is_relative()) {
         // Unlike `canonicalize`, this also resolves a link whose target does not exist yet.
-        let resolved = Command::new("realpath")
-            .args(["-m", "--"])
-            .arg(path)
-            .output()?
-            .stdout;
-        let (target, home) = (
-            PathBuf::from(String::from_utf8_lossy(&resolved).trim_end()),
-            env::current_dir()?,
-        );
+        let resolved = Command::new("realpath").args(["-m", "--"]).arg(path).output()?.stdout;
+        let (target, home) = (PathBuf::from(String::from_utf8_lossy(&resolved).trim_end()), env::current_dir()?);
         if target.starts_with(&home) && target != home {
             point = target;
         }

@@ -127,11 +127,7 @@ enum Service {
 /// # Errors
 /// If the application has no such service, or the task fails.
 pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
-    let ClientArguments {
-        task,
-        service,
-        beside: selector,
-    } = arguments;
+    let ClientArguments { task, service, beside: selector } = arguments;
     let task = *task;
     if task.is_on_all() {
         return directory::transfer::run(task, &directories()?, selector);
@@ -145,13 +141,11 @@ pub fn run(arguments: &ClientArguments) -> Result<(), ToolError> {
             database::test_restore::restore(&database.other(name), TestDepth::Schema)
         }
         (Service::Database(database), Some(name)) => database.other(name).run(task),
-        (Service::Directory(_) | Service::Bucket, Some(_)) => {
-            Err(failed("`--database` is for databases only"))
-        }
+        (Service::Directory(_) | Service::Bucket, Some(_)) => Err(failed("`--database` is for databases only")),
         (Service::Directory(path), None) => directory::run(task, &path, selector),
-        (Service::Bucket, None) => Err(failed(
-            "the service is a bucket: use an S3 client with the key in the application's variables",
-        )),
+        (Service::Bucket, None) => {
+            Err(failed("the service is a bucket: use an S3 client with the key in the application's variables"))
+        }
     }
 }
 
@@ -162,8 +156,7 @@ fn failed(reason: impl Into<String>) -> ToolError {
 /// The services that the application has.
 fn services() -> Result<Map<String, Value>, ToolError> {
     let services = std::env::var("PM_SERVICES").unwrap_or_default();
-    serde_json::from_str(&services)
-        .map_err(|_| failed("this command only works inside an application"))
+    serde_json::from_str(&services).map_err(|_| failed("this command only works inside an application"))
 }
 
 /// The paths of all directory services on this node.
@@ -193,12 +186,7 @@ fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, ToolE
             return Some((name, Service::Bucket));
         }
         let kind = KINDS.iter().find(|kind| kind.protocol == protocol)?;
-        let database = Database {
-            protocol: kind.protocol,
-            kind: kind.database.as_ref()?,
-            credentials,
-            is_live: true,
-        };
+        let database = Database { protocol: kind.protocol, kind: kind.database.as_ref()?, credentials, is_live: true };
         Some((name, Service::Database(database)))
     });
     let mut services: Vec<(String, Service)> = services.collect();
@@ -213,19 +201,13 @@ fn find(task: ClientTask, wanted: Option<&ServiceName>) -> Result<Service, ToolE
     });
     match services.pop() {
         Some((_, service)) if services.is_empty() => Ok(service),
-        Some(_) => Err(failed(format!(
-            "the application has several services: choose one of {names}"
-        ))),
-        None if names.is_empty() => Err(failed(
-            "the application has no service with data: add one to its manifest under `services`",
-        )),
-        None if wanted.is_none() => Err(failed(format!(
-            "no database supports this: choose one of {names}"
-        ))),
+        Some(_) => Err(failed(format!("the application has several services: choose one of {names}"))),
+        None if names.is_empty() => {
+            Err(failed("the application has no service with data: add one to its manifest under `services`"))
+        }
+        None if wanted.is_none() => Err(failed(format!("no database supports this: choose one of {names}"))),
         None => {
-            let error = failed(format!(
-                "there is no service with that name: choose one of {names}"
-            ));
+            let error = failed(format!("there is no service with that name: choose one of {names}"));
             if wanted.is_some_and(|wanted| wanted.as_str().contains('.')) {
                 return Err(error.next("to use a file, redirect it with `<` or `>`"));
             }

@@ -48,13 +48,7 @@ const TOKEN_FILE_MAX_BYTES: u64 = 16 * 1024;
 
 /// Runs the node until a signal arrives.
 pub(crate) fn run(arguments: AgentArguments, output: Output) -> CommandResult {
-    let AgentArguments {
-        configuration,
-        settings: typed,
-        join_file,
-        verbose,
-        stop,
-    } = arguments;
+    let AgentArguments { configuration, settings: typed, join_file, verbose, stop } = arguments;
     let mut overrides = NodeSettings::from(typed);
     if let Some(path) = join_file {
         overrides.join = Some(read_token(&path)?);
@@ -68,16 +62,8 @@ pub(crate) fn run(arguments: AgentArguments, output: Output) -> CommandResult {
     let directory = NodeDirectory::lock(&directory).map_err(explain)?;
     let log = directory.log();
     let announce = |node: &RunningNode| announce(node, output).map_err(NodeError);
-    let options = agent::NodeOptions {
-        settings,
-        manual: crate::embedded_manual::MANUAL,
-    };
-    process::run(
-        &log,
-        verbose,
-        agent::run(directory, options, overrides, announce),
-    )
-    .map_err(|NodeError(error)| error)
+    let options = agent::NodeOptions { settings, manual: crate::embedded_manual::MANUAL };
+    process::run(&log, verbose, agent::run(directory, options, overrides, announce)).map_err(|NodeError(error)| error)
 }
 
 /// A connection to the agent of this machine, authenticated as its node.
@@ -91,18 +77,14 @@ fn read_token(path: &Path) -> CommandResult<String> {
     let mut text = String::new();
     File::open(path)
         .and_then(|file| file.take(TOKEN_FILE_MAX_BYTES).read_to_string(&mut text))
-        .map_err(|error| {
-            CommandError::file(format!("read the join token in {}", path.display()), &error)
-        })?;
+        .map_err(|error| CommandError::file(format!("read the join token in {}", path.display()), &error))?;
     Ok(text.trim().to_owned())
 }
 
 /// Stops the applications that an earlier process left running.
 pub(crate) fn stop_applications(directory: &LockedDirectory, output: Output) -> CommandResult {
     let stopped = applications::stop_all(&directory.role("heart")).map_err(explain)?;
-    output.result(&serde_json::json!({ "stopped": stopped }), |_| {
-        format!("Stopped {stopped} application processes.")
-    })
+    output.result(&serde_json::json!({ "stopped": stopped }), |_| format!("Stopped {stopped} application processes."))
 }
 
 fn announce(node: &RunningNode, output: Output) -> CommandResult {

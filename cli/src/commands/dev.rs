@@ -104,12 +104,8 @@ pub(crate) fn run(arguments: &DevArguments, global: &GlobalArguments) -> Command
         return stop_applications(&data, Output::new(global.format));
     }
     let data = DataDirectory::lock(&arguments.data_dir).map_err(explain)?;
-    process::run(
-        &data.log(),
-        arguments.verbose,
-        foreground(arguments, global, &data).map_err(NodeError),
-    )
-    .map_err(|NodeError(error)| error)
+    process::run(&data.log(), arguments.verbose, foreground(arguments, global, &data).map_err(NodeError))
+        .map_err(|NodeError(error)| error)
 }
 
 fn settings(arguments: &DevArguments, data: &DataDirectory) -> Settings {
@@ -121,23 +117,14 @@ fn settings(arguments: &DevArguments, data: &DataDirectory) -> Settings {
         instance_ports: arguments.instance_ports.clone(),
         cluster_hostname: arguments.cluster_hostname.clone(),
         watch_window: arguments.watch_window,
-        tags: arguments
-            .tags
-            .iter()
-            .map(|tag| (tag.key.clone(), tag.value.clone()))
-            .collect(),
+        tags: arguments.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect(),
         manual: crate::embedded_manual::MANUAL,
         zone: arguments.zone.clone(),
-        sandboxes: NodeSettings::from(arguments.sandboxes.clone())
-            .sandboxes(vec![data.path().to_owned()]),
+        sandboxes: NodeSettings::from(arguments.sandboxes.clone()).sandboxes(vec![data.path().to_owned()]),
     }
 }
 
-async fn foreground(
-    arguments: &DevArguments,
-    global: &GlobalArguments,
-    data: &DataDirectory,
-) -> CommandResult {
+async fn foreground(arguments: &DevArguments, global: &GlobalArguments, data: &DataDirectory) -> CommandResult {
     let mut signals = Signals::listen().map_err(explain)?;
     let output = Output::new(global.format);
     let mut roles = Roles::new();
@@ -214,11 +201,7 @@ async fn show_console(arguments: &DevArguments, connection: &Connection) {
 }
 
 /// Deploys the directory of `--deploy`. After a failure, the cluster keeps running, so that the user can fix it.
-async fn first_deployment(
-    arguments: &DevArguments,
-    connection: &Connection,
-    router: &str,
-) -> CommandResult {
+async fn first_deployment(arguments: &DevArguments, connection: &Connection, router: &str) -> CommandResult {
     isolation::warn_without_sandboxes(connection).await;
     let output = connection.output;
     let Some(directory) = &arguments.deploy else {
@@ -242,11 +225,7 @@ async fn first_deployment(
     match answered.await {
         Ok((deployed, status)) => output.result(&deployed, |deployed| answers(deployed, status)),
         Err(error) => {
-            let text = if output.is_json() {
-                error.json()
-            } else {
-                error.human()
-            };
+            let text = if output.is_json() { error.json() } else { error.human() };
             write_stderr(text.trim_end());
             let next = "The cluster is still running: correct the problem, and run `pm deploy`.";
             connection.inform(next);
@@ -256,17 +235,12 @@ async fn first_deployment(
 }
 
 fn answers(deployed: &DeployOutput, status: Option<u16>) -> String {
-    let DeployOutput {
-        version,
-        application,
-        ..
-    } = deployed;
+    let DeployOutput { version, application, .. } = deployed;
     match status {
         None => format!("Release {version} of `{application}` is running, without a hostname."),
-        Some(status) => format!(
-            "Release {version} of `{application}` answers (status {status}):\n{}",
-            deployed.urls.join("\n")
-        ),
+        Some(status) => {
+            format!("Release {version} of `{application}` answers (status {status}):\n{}", deployed.urls.join("\n"))
+        }
     }
 }
 
@@ -297,9 +271,7 @@ async fn end(
 ) -> CommandResult {
     let ended = roles.stop().await.map_err(explain);
     // Runs even if a role failed, because nothing else would stop the applications later.
-    end_applications(signal, data, output, signals)
-        .await
-        .and(ended)
+    end_applications(signal, data, output, signals).await.and(ended)
 }
 
 async fn end_applications(
@@ -362,12 +334,7 @@ mod tests {
 
     /// Runs as the process whose role panics: this test's program, started again with a data directory.
     fn run_dev_with_panicking_role(data: &str) {
-        let typed = [
-            "dev",
-            "--api-port=0",
-            "--router-port=0",
-            "--instance-ports=21000-21001",
-        ];
+        let typed = ["dev", "--api-port=0", "--router-port=0", "--instance-ports=21000-21001"];
         let typed = typed.into_iter().chain(["--data-dir", data]);
         let verb = Arguments::<DevArguments>::parse_from(typed);
         let global = Arguments::<GlobalArguments>::parse_from(["pm"]);

@@ -72,9 +72,7 @@ async fn execute(step: Step, global: &GlobalArguments) -> CommandResult<Value> {
         },
         Step::Uninstall(choice) => json!(uninstall::run(choice).await?),
         Step::Upgrade => {
-            let ports = facts::node()?
-                .map(|node| node.router_ports())
-                .unwrap_or_default();
+            let ports = facts::node()?.map(|node| node.router_ports()).unwrap_or_default();
             json!(service::upgrade(&facts::data_directory()?, &ports).await?)
         }
     })

@@ -53,12 +53,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, env = "PM_ZONE", value_name = "ZONE")]
     pub(crate) zone: Option<String>,
     /// A tag for placement, which applications also see in PM_METADATA; may be repeated.
-    #[arg(
-        long = "tag",
-        env = "PM_TAGS",
-        value_name = "KEY=VALUE",
-        value_delimiter = ','
-    )]
+    #[arg(long = "tag", env = "PM_TAGS", value_name = "KEY=VALUE", value_delimiter = ',')]
     pub(crate) tags: Vec<NodeTag>,
     /// The router's public port [default: 4253].
     #[arg(long, env = "PM_ROUTER_PORT", value_name = "PORT", value_parser = value::port)]
@@ -73,12 +68,7 @@ pub(crate) struct NodeArguments {
     #[arg(long, env = "PM_SSH_PORT", value_name = "PORT", value_parser = value::port)]
     pub(crate) ssh_port: Option<u16>,
     /// Networks whose X-Forwarded headers the router trusts, such as a load balancer's [default: none].
-    #[arg(
-        long,
-        env = "PM_TRUSTED_CLIENTS",
-        value_name = "NETWORKS",
-        value_delimiter = ','
-    )]
+    #[arg(long, env = "PM_TRUSTED_CLIENTS", value_name = "NETWORKS", value_delimiter = ',')]
     pub(crate) trusted_clients: Option<Vec<String>>,
     /// Whether the router logs each request [default: true].
     #[arg(long, env = "PM_ACCESS_LOG", value_name = "BOOL", value_parser = value::boolean)]
@@ -138,20 +128,10 @@ pub(crate) struct SandboxArguments {
     #[arg(long, env = "PM_APPLICATION_USERS", value_name = "FIRST-LAST")]
     pub(crate) application_users: Option<UserRange>,
     /// Limits for instances whose manifest does not set them, such as memory=512M,cpu=1 [default: pids=4096].
-    #[arg(
-        long,
-        env = "PM_DEFAULT_LIMITS",
-        value_name = "LIMITS",
-        value_delimiter = ','
-    )]
+    #[arg(long, env = "PM_DEFAULT_LIMITS", value_name = "LIMITS", value_delimiter = ',')]
     pub(crate) default_limits: Option<Vec<DefaultLimit>>,
     /// Directories, files and devices of this machine that all applications see; `:ro` makes one read-only.
-    #[arg(
-        long,
-        env = "PM_HOST_DIRECTORIES",
-        value_name = "DIRS",
-        value_delimiter = ','
-    )]
+    #[arg(long, env = "PM_HOST_DIRECTORIES", value_name = "DIRS", value_delimiter = ',')]
     pub(crate) host_directories: Option<Vec<HostDirectory>>,
     /// The source of toolchains: `conda-forge`, the URL of a mirror, or `off` [default: conda-forge].
     #[arg(long, env = "PM_TOOLCHAINS", value_name = "CHANNEL", hide_env_values = true, value_parser = |text: &str| ToolchainChannel::try_from(text.to_owned()))]

@@ -25,9 +25,7 @@ fn definition() -> Command {
 }
 
 fn visible(command: &Command) -> impl Iterator<Item = &Command> {
-    command
-        .get_subcommands()
-        .filter(|verb| !verb.is_hide_set() && verb.get_name() != "help")
+    command.get_subcommands().filter(|verb| !verb.is_hide_set() && verb.get_name() != "help")
 }
 
 #[test]
@@ -50,32 +48,13 @@ fn write_verb(text: &mut String, path: &str, verb: &Command) {
         }
         return;
     }
-    let positionals = verb
-        .get_positionals()
-        .map(|one| format!("{}{one}", if one.is_last_set() { "-- " } else { "" }));
-    let usage: Vec<String> = std::iter::once(path.to_owned())
-        .chain(positionals)
-        .collect();
-    writeln!(
-        text,
-        "- `{}`: {}.",
-        usage.join(" "),
-        verb.get_about().unwrap()
-    )
-    .unwrap();
+    let positionals = verb.get_positionals().map(|one| format!("{}{one}", if one.is_last_set() { "-- " } else { "" }));
+    let usage: Vec<String> = std::iter::once(path.to_owned()).chain(positionals).collect();
+    writeln!(text, "- `{}`: {}.", usage.join(" "), verb.get_about().unwrap()).unwrap();
     for flag in verb.get_arguments() {
-        if !(flag.is_positional()
-            || flag.is_global_set()
-            || flag.is_hide_set()
-            || flag.get_id() == "help")
-        {
-            let defaults = flag
-                .get_default_values()
-                .first()
-                .filter(|_| flag.get_action().takes_values());
-            let default = defaults
-                .map(|value| format!(" [default: {}]", value.display()))
-                .unwrap_or_default();
+        if !(flag.is_positional() || flag.is_global_set() || flag.is_hide_set() || flag.get_id() == "help") {
+            let defaults = flag.get_default_values().first().filter(|_| flag.get_action().takes_values());
+            let default = defaults.map(|value| format!(" [default: {}]", value.display())).unwrap_or_default();
             writeln!(text, "  - `{flag}`: {}{default}.", flag.get_help().unwrap()).unwrap();
         }
     }
@@ -90,26 +69,15 @@ fn reference() -> String {
     for (heading, names) in help::sections() {
         writeln!(text, "\n## {heading}\n").unwrap();
         for name in names {
-            write_verb(
-                &mut text,
-                &format!("pm {name}"),
-                root.find_subcommand(name).unwrap(),
-            );
+            write_verb(&mut text, &format!("pm {name}"), root.find_subcommand(name).unwrap());
         }
     }
-    text.push_str(
-        "\n## Other spellings\n\nThe help does not list these, but they keep working.\n\n",
-    );
+    text.push_str("\n## Other spellings\n\nThe help does not list these, but they keep working.\n\n");
     for (old, new) in RENAMED {
         writeln!(text, "- `pm {old}` is `pm {new}`.").unwrap();
     }
     for (group, members) in help::GROUPS {
-        writeln!(
-            text,
-            "- `{group}` is optional before `{}`.",
-            members.replace(' ', "`, `")
-        )
-        .unwrap();
+        writeln!(text, "- `{group}` is optional before `{}`.", members.replace(' ', "`, `")).unwrap();
     }
     text
 }
@@ -122,22 +90,15 @@ fn reference_in_the_manual_matches_the_help() {
 
     let is_current = std::fs::read_to_string(REFERENCE).unwrap() == reference();
 
-    assert!(
-        is_current,
-        "run `PM_TEST_UPDATE=1 scripts/test -p paasmaker reference_in`"
-    );
+    assert!(is_current, "run `PM_TEST_UPDATE=1 scripts/test -p paasmaker reference_in`");
 }
 
 /// The kind of error in an example of the manual, which is cut where the shell's own syntax begins.
 fn error_in(example: &str) -> Option<clap::error::ErrorKind> {
     let ends = [" &&", " #", " >", " <", " |", " \\", " …"];
-    let command = ends
-        .iter()
-        .fold(example, |line, end| line.split(end).next().unwrap());
+    let command = ends.iter().fold(example, |line, end| line.split(end).next().unwrap());
     // The cut may be inside the quotes of a one-off command.
-    let command = command
-        .split_once(" -- ")
-        .map_or_else(|| command.to_owned(), |(own, _)| format!("{own} -- true"));
+    let command = command.split_once(" -- ").map_or_else(|| command.to_owned(), |(own, _)| format!("{own} -- true"));
     let words = common::launch::words(&command).unwrap();
     super::program().register();
     let error = Arguments::read(words.into_iter().map(std::ffi::OsString::from)).err()?;
@@ -149,18 +110,11 @@ fn examples_in_the_manual_fit_the_command_line() {
     use clap::error::ErrorKind::{DisplayHelp, DisplayVersion};
     let (mut checked, mut wrong) = (0, Vec::new());
     for (path, page) in crate::embedded_manual::MANUAL.pages() {
-        let blocks = page
-            .split("```sh\n")
-            .skip(1)
-            .filter_map(|rest| rest.split("```").next());
-        for line in blocks
-            .flat_map(str::lines)
-            .filter(|line| line.starts_with("pm "))
-        {
+        let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+        for line in blocks.flat_map(str::lines).filter(|line| line.starts_with("pm ")) {
             // This example takes its application from the project's directory.
             let example = line.replace("pm open  ", "pm open shop");
-            let error =
-                error_in(&example).filter(|kind| !matches!(kind, DisplayHelp | DisplayVersion));
+            let error = error_in(&example).filter(|kind| !matches!(kind, DisplayHelp | DisplayVersion));
 
             checked += 1;
             wrong.extend(error.map(|kind| (path, line, kind)));
@@ -176,10 +130,7 @@ fn sentences_in_the_manual_name_only_verbs_and_flags_that_exist() {
     let (mut checked, mut wrong) = (0, Vec::new());
     for (path, page) in crate::embedded_manual::MANUAL.pages() {
         let page = page.replace('\n', " ").replace("pm COMMAND", "pm status");
-        for command in page
-            .split('`')
-            .filter(|text| text.starts_with("pm ") && !text.contains(['[', '<']))
-        {
+        for command in page.split('`').filter(|text| text.starts_with("pm ") && !text.contains(['[', '<'])) {
             checked += 1;
             if matches!(error_in(command), Some(InvalidSubcommand | UnknownArgument)) {
                 wrong.push((path, command.to_owned()));

@@ -9,11 +9,7 @@ fn without_a_login_the_message_says_how_to_get_one() {
     let home = tempfile::tempdir().unwrap();
     let output = pm(home.path(), &["status"]);
     assert_eq!((output.code, output.stdout.as_str()), (1, ""));
-    assert!(
-        output.stderr.contains("error: could not"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("error: could not"), "{}", output.stderr);
     assert!(output.stderr.contains("pm dev"), "{}", output.stderr);
     assert!(output.stderr.contains("pm login"), "{}", output.stderr);
 }
@@ -31,18 +27,10 @@ fn errors_are_one_json_object_in_json_mode() {
 fn unreachable_cluster_is_named_in_the_error() {
     let home = tempfile::tempdir().unwrap();
     let url = dead_url();
-    let output = pm_with(
-        home.path(),
-        &["--url", &url, "status"],
-        &[("PM_TOKEN", "x")],
-    );
+    let output = pm_with(home.path(), &["--url", &url, "status"], &[("PM_TOKEN", "x")]);
     assert_eq!(output.code, 1);
     assert!(output.stderr.contains(&url), "{}", output.stderr);
-    assert!(
-        output.stderr.contains("could not reach a pacemaker"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("could not reach a pacemaker"), "{}", output.stderr);
 }
 
 #[test]

@@ -26,10 +26,7 @@ impl McpServer {
         let mut process = Command::new(env!("CARGO_BIN_EXE_pm"))
             .arg("mcp")
             .env("XDG_CONFIG_HOME", home.path())
-            .env(
-                "PM_URL",
-                format!("http://{}", cluster.local_addr().unwrap()),
-            )
+            .env("PM_URL", format!("http://{}", cluster.local_addr().unwrap()))
             .env("PM_TOKEN", "made-up")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -37,12 +34,7 @@ impl McpServer {
             .spawn()
             .unwrap();
         let responses = BufReader::new(process.stdout.take().unwrap()).lines();
-        Self {
-            process,
-            responses,
-            cluster,
-            _home: home,
-        }
+        Self { process, responses, cluster, _home: home }
     }
 
     async fn send(&mut self, mut message: Value) {
@@ -53,15 +45,13 @@ impl McpServer {
 
     async fn inspect(&mut self, id: u32, words: &[&str]) {
         let call = json!({ "name": "inspect", "arguments": { "arguments": words } });
-        self.send(json!({ "id": id, "method": "tools/call", "params": call }))
-            .await;
+        self.send(json!({ "id": id, "method": "tools/call", "params": call })).await;
     }
 
     /// The next response, or null after the last.
     async fn receive(&mut self) -> Value {
         let line = timeout(TIMEOUT, self.responses.next_line()).await.unwrap();
-        line.unwrap()
-            .map_or(Value::Null, |line| line.parse().unwrap())
+        line.unwrap().map_or(Value::Null, |line| line.parse().unwrap())
     }
 }
 
@@ -78,9 +68,7 @@ async fn pings_calls_and_cancellations_are_handled_during_a_command() {
     server.inspect(3, &["status", "--help"]).await;
     assert_eq!(server.receive().await["id"], 3);
     for id in [99, 1] {
-        server
-            .send(json!({ "method": "notifications/cancelled", "params": { "requestId": id } }))
-            .await;
+        server.send(json!({ "method": "notifications/cancelled", "params": { "requestId": id } })).await;
     }
 
     let mut request = Vec::new();
@@ -104,13 +92,8 @@ async fn command_is_answered_after_the_input_has_ended() {
 async fn usage_error_does_not_repeat_the_password_of_a_url() {
     let mut server = McpServer::start().await;
 
-    server
-        .inspect(1, &["status", "https://me:sesame@a.test"])
-        .await;
+    server.inspect(1, &["status", "https://me:sesame@a.test"]).await;
 
     let response = server.receive().await.to_string();
-    assert!(
-        response.contains("a.test") && !response.contains("sesame"),
-        "{response}"
-    );
+    assert!(response.contains("a.test") && !response.contains("sesame"), "{response}");
 }

@@ -16,11 +16,7 @@ pub(crate) fn pm(config_home: &Path, arguments: &[&str]) -> PmOutput {
 }
 
 /// As [`pm`], with variables.
-pub(crate) fn pm_with(
-    config_home: &Path,
-    arguments: &[&str],
-    variables: &[(&str, &str)],
-) -> PmOutput {
+pub(crate) fn pm_with(config_home: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> PmOutput {
     let output = Command::new(env!("CARGO_BIN_EXE_pm"))
         .args(arguments)
         .env_remove("PM_URL")

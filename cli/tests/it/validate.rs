@@ -31,11 +31,7 @@ fn a_good_manifest_is_valid() {
     let path = directory.path().to_str().unwrap();
     let output = pm(directory.path(), &["validate", path]);
     assert_eq!(output.code, 0, "{}", output.stderr);
-    assert!(
-        output.stdout.contains("`hello` is valid"),
-        "{}",
-        output.stdout
-    );
+    assert!(output.stdout.contains("`hello` is valid"), "{}", output.stdout);
 
     let json = pm(directory.path(), &["validate", path, "--format", "json"]);
     let value: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
@@ -49,16 +45,8 @@ fn all_errors_are_shown_with_their_positions() {
     for verb in ["validate", "deploy"] {
         let output = pm(directory.path(), &[verb, path]);
         assert_eq!((output.code, output.stdout.as_str()), (1, ""), "{verb}");
-        assert!(
-            output.stderr.contains("manifest.yml:2:"),
-            "{}",
-            output.stderr
-        );
-        assert!(
-            output.stderr.contains("manifest.yml:5:"),
-            "{}",
-            output.stderr
-        );
+        assert!(output.stderr.contains("manifest.yml:2:"), "{}", output.stderr);
+        assert!(output.stderr.contains("manifest.yml:5:"), "{}", output.stderr);
         assert!(output.stderr.contains("name"), "{}", output.stderr);
     }
     let json = pm(directory.path(), &["validate", path, "--format", "json"]);
@@ -86,11 +74,7 @@ fn key_that_has_no_effect_gets_a_notice() {
     let output = pm(directory.path(), &["validate", path]);
     assert_eq!(output.code, 0, "{}", output.stderr);
     assert!(output.stdout.contains("notice:"), "{}", output.stdout);
-    assert!(
-        output.stdout.contains("application.tags"),
-        "{}",
-        output.stdout
-    );
+    assert!(output.stdout.contains("application.tags"), "{}", output.stdout);
 }
 
 #[test]
@@ -115,12 +99,7 @@ fn the_next_times_of_each_cron_are_printed() {
     let crons = value["crons"].as_array().unwrap();
     assert_eq!(crons[1]["name"], "/greet");
     for cron in crons {
-        let next: Vec<&str> = cron["next"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|time| time.as_str().unwrap())
-            .collect();
+        let next: Vec<&str> = cron["next"].as_array().unwrap().iter().map(|time| time.as_str().unwrap()).collect();
         assert_eq!(next.len(), 5);
         assert!(next.is_sorted(), "{next:?}");
     }
@@ -138,22 +117,10 @@ fn cron_that_is_never_due_is_reported_with_its_position() {
     let path = directory.path().to_str().unwrap();
     let output = pm(directory.path(), &["validate", path]);
     assert_eq!((output.code, output.stdout.as_str()), (1, ""));
-    assert!(
-        output.stderr.contains("manifest.yml:7:19:"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("manifest.yml:7:19:"), "{}", output.stderr);
     assert!(output.stderr.contains("never matches"), "{}", output.stderr);
-    assert!(
-        output.stderr.contains("manifest.yml:8:52:"),
-        "{}",
-        output.stderr
-    );
-    assert!(
-        output.stderr.contains("`Europe/Berlin`?"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("manifest.yml:8:52:"), "{}", output.stderr);
+    assert!(output.stderr.contains("`Europe/Berlin`?"), "{}", output.stderr);
 }
 
 #[test]

@@ -13,11 +13,7 @@ pub struct Backoff {
 impl Backoff {
     /// Waiting times from `first` to `longest`.
     pub const fn new(first: Duration, longest: Duration) -> Self {
-        Self {
-            first,
-            longest,
-            next: first,
-        }
+        Self { first, longest, next: first }
     }
 
     /// Returns the time to wait before the next attempt, and doubles it for the one after that.

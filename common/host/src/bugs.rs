@@ -38,22 +38,17 @@ pub fn contain_blocking<T>(work: impl FnOnce() -> T) -> io::Result<T> {
 pub fn contain<F: Future>(work: F) -> impl Future<Output = io::Result<F::Output>> {
     // An `async fn` would keep the future twice, and routers have one for each connection.
     let mut work = Box::pin(work);
-    future::poll_fn(
-        move |context| match contain_blocking(|| work.as_mut().poll(context)) {
-            Ok(progress) => progress.map(Ok),
-            Err(error) => Poll::Ready(Err(error)),
-        },
-    )
+    future::poll_fn(move |context| match contain_blocking(|| work.as_mut().poll(context)) {
+        Ok(progress) => progress.map(Ok),
+        Err(error) => Poll::Ready(Err(error)),
+    })
 }
 
 /// Remembers a contained panic. Returns false for any other.
 pub fn record(panic: &PanicHookInfo<'_>) -> bool {
     let is_contained = IS_CONTAINED.get();
     if is_contained {
-        let line = panic
-            .location()
-            .map(ToString::to_string)
-            .unwrap_or_default();
+        let line = panic.location().map(ToString::to_string).unwrap_or_default();
         *LAST.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), line));
     }
     is_contained
@@ -61,9 +56,6 @@ pub fn record(panic: &PanicHookInfo<'_>) -> bool {
 
 /// The source line of the last contained panic, if that was recent.
 pub fn recent() -> Option<String> {
-    let (at, line) = LAST
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .clone()?;
+    let (at, line) = LAST.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
     (at.elapsed() < REPORTED_FOR).then_some(line)
 }

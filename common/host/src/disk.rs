@@ -18,8 +18,5 @@ pub fn used_bytes(directory: &Path) -> Option<u64> {
 
 /// True if an error means that the disk or the quota is full.
 pub fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

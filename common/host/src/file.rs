@@ -42,11 +42,7 @@ pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
 pub fn create_private(path: &Path) -> io::Result<File> {
     // An existing file would keep its mode.
     remove_file_if_present(path)?;
-    OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)
+    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
 }
 
 /// The options to open a file for writing: a missing file is created, and an existing file keeps its content.
@@ -88,10 +84,7 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
 }
 
 fn is_sync_unsupported(error: &io::Error) -> bool {
-    matches!(
-        Errno::from_io_error(error),
-        Some(Errno::INVAL | Errno::NOTSUP | Errno::NOSYS)
-    )
+    matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::NOTSUP | Errno::NOSYS))
 }
 
 /// Gives a file, a directory or a link to an application's user and group. Does nothing without a user, where the

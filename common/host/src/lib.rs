@@ -22,10 +22,7 @@ mod terminal;
 pub use backoff::Backoff;
 pub use disk::{free_bytes, is_full, used_bytes};
 pub use error::error_chain;
-pub use file::{
-    create_private, create_private_directory, set_owner, sync_directory, write_in_place,
-    write_private,
-};
+pub use file::{create_private, create_private_directory, set_owner, sync_directory, write_in_place, write_private};
 pub use interval::{INTERVALS_VARIABLE, Interval};
 #[cfg(target_os = "linux")]
 pub use listeners::listeners_of;
@@ -35,8 +32,8 @@ pub use random::{random_below, random_text};
 pub use removal::{remove_file_if_present, remove_if_present};
 pub use size::directory_size;
 pub use tasks::{
-    BoxedTask, aligned_ticker, blocking, boxed, delay, next_aligned_tick, single_threaded_runtime,
-    spawn, spawn_blocking, ticker,
+    BoxedTask, aligned_ticker, blocking, boxed, delay, next_aligned_tick, single_threaded_runtime, spawn,
+    spawn_blocking, ticker,
 };
 pub use tcp::{TCP_ESTABLISHED, TCP_LISTEN, TCP_TABLES, TCP_TIME_WAIT, TcpSocket, tcp_sockets};
 pub use terminal::{BINARY_LINE, printable, render_line};

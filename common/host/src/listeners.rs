@@ -14,10 +14,7 @@ use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open}
 ///
 /// # Errors
 /// If the process does not exist, or this one may not trace it. Needs Linux 5.6.
-pub fn listeners_of(
-    process: u32,
-    is_wanted: impl Fn(SocketAddr) -> bool,
-) -> io::Result<Vec<TcpListener>> {
+pub fn listeners_of(process: u32, is_wanted: impl Fn(SocketAddr) -> bool) -> io::Result<Vec<TcpListener>> {
     let pid = i32::try_from(process).ok().and_then(Pid::from_raw);
     let pidfd = pidfd_open(pid.ok_or(Errno::SRCH)?, PidfdFlags::empty())?;
     let mut listeners = Vec::new();

@@ -14,21 +14,12 @@ use rustix::io::Errno;
 pub fn check_mounted(path: &Path) -> io::Result<()> {
     let failed = |error: Errno| {
         let error = io::Error::from(error);
-        io::Error::new(
-            error.kind(),
-            format!("could not open {}: {error}", path.display()),
-        )
+        io::Error::new(error.kind(), format!("could not open {}: {error}", path.display()))
     };
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
     let directory = open(path, flags, Mode::empty()).map_err(failed)?;
     // Device numbers would miss a bind mount.
-    match openat2(
-        directory,
-        "..",
-        flags | OFlags::PATH,
-        Mode::empty(),
-        ResolveFlags::NO_XDEV,
-    ) {
+    match openat2(directory, "..", flags | OFlags::PATH, Mode::empty(), ResolveFlags::NO_XDEV) {
         Err(Errno::XDEV) => Ok(()),
         Err(error) => Err(failed(error)),
         Ok(_) => {
@@ -48,16 +39,8 @@ mod tests {
 
         check_mounted(Path::new("/proc")).unwrap();
 
-        for path in [
-            empty.path(),
-            &empty.path().join("missing"),
-            Path::new("/proc/self"),
-            Path::new("/"),
-        ] {
-            assert_eq!(
-                check_mounted(path).unwrap_err().kind(),
-                io::ErrorKind::NotFound
-            );
+        for path in [empty.path(), &empty.path().join("missing"), Path::new("/proc/self"), Path::new("/")] {
+            assert_eq!(check_mounted(path).unwrap_err().kind(), io::ErrorKind::NotFound);
         }
     }
 }

@@ -24,10 +24,7 @@ impl Reservation {
     pub fn new(address: SocketAddr) -> io::Result<Self> {
         let socket = socket(address)?;
         socket.bind(&address.into())?;
-        Ok(Self {
-            address: socket.local_addr()?.as_socket().unwrap_or(address),
-            _socket: socket,
-        })
+        Ok(Self { address: socket.local_addr()?.as_socket().unwrap_or(address), _socket: socket })
     }
 
     /// The reserved address.
@@ -87,14 +84,9 @@ pub fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
 ///
 /// # Errors
 /// That of the last attempt.
-pub fn or_ipv4<T>(
-    address: SocketAddr,
-    bind: impl Fn(SocketAddr) -> io::Result<T>,
-) -> io::Result<T> {
+pub fn or_ipv4<T>(address: SocketAddr, bind: impl Fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
     match bind(address) {
-        Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
-            bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
-        }
+        Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => bind((Ipv4Addr::UNSPECIFIED, address.port()).into()),
         bound => bound,
     }
 }
@@ -104,11 +96,7 @@ pub fn or_ipv4<T>(
 /// # Errors
 /// If the machine lacks the family of the address.
 pub fn socket(address: SocketAddr) -> io::Result<Socket> {
-    let socket = Socket::new(
-        Domain::for_address(address),
-        Type::STREAM,
-        Some(Protocol::TCP),
-    )?;
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }

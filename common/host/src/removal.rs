@@ -9,9 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::{fs, io};
 
-use rustix::fs::{
-    AtFlags, CWD, Dir, Mode, OFlags, chmodat, fchmod, fstat, openat, renameat, unlinkat,
-};
+use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, chmodat, fchmod, fstat, openat, renameat, unlinkat};
 use rustix::io::Errno;
 use rustix::path::Arg;
 
@@ -27,10 +25,7 @@ pub fn remove_if_present(path: &Path) -> io::Result<()> {
     if !metadata.is_dir() {
         return fs::remove_file(path);
     }
-    let mut target = TreeRemoval {
-        top: open_for_removal(CWD, path)?,
-        moved: 0,
-    };
+    let mut target = TreeRemoval { top: open_for_removal(CWD, path)?, moved: 0 };
     while target.remove_level()? {}
     fs::remove_dir(path)
 }
@@ -145,12 +140,7 @@ fn open_for_removal(parent: impl AsFd, name: impl Arg + Copy) -> Result<OwnedFd,
 }
 
 fn open_directory(parent: impl AsFd, name: impl Arg) -> Result<OwnedFd, Errno> {
-    openat(
-        parent,
-        name,
-        OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-        Mode::empty(),
-    )
+    openat(parent, name, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
 }
 
 fn is_self_or_parent(name: &[u8]) -> bool {
@@ -172,33 +162,22 @@ mod tests {
             mkdirat(&deepest, "d", Mode::RWXU).unwrap();
             deepest = open_directory(&deepest, "d").unwrap();
         }
-        openat(
-            &deepest,
-            "file",
-            OFlags::CREATE | OFlags::WRONLY,
-            Mode::RWXU,
-        )
-        .unwrap();
+        openat(&deepest, "file", OFlags::CREATE | OFlags::WRONLY, Mode::RWXU).unwrap();
     }
 
     #[test]
     fn a_tree_of_fifteen_thousand_levels_is_removed() {
         // In memory, if possible: on a disk, this takes a minute.
         let memory = Path::new("/dev/shm");
-        let temp_dir = if memory.is_dir() {
-            tempfile::tempdir_in(memory).unwrap()
-        } else {
-            tempfile::tempdir().unwrap()
-        };
+        let temp_dir =
+            if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempfile::tempdir().unwrap() };
         let target = temp_dir.path().join("doomed");
         fs::create_dir(&target).unwrap();
         nest(&target, 15_000);
 
         // Less stack than any thread of the heart has.
         let path = target.clone();
-        let removing = std::thread::Builder::new()
-            .stack_size(128 << 10)
-            .spawn(move || remove_if_present(&path));
+        let removing = std::thread::Builder::new().stack_size(128 << 10).spawn(move || remove_if_present(&path));
 
         removing.unwrap().join().unwrap().unwrap();
         assert!(!target.exists());
@@ -215,12 +194,9 @@ mod tests {
             nix::unistd::setfsuid(nix::unistd::Uid::from_raw(NOBODY));
             fs::create_dir_all(target.join("cache/module/deep"))?;
             fs::write(target.join("cache/module/deep/file"), "")?;
-            for (directory, mode) in [
-                ("cache/module/deep", 0o555),
-                ("cache/module", 0o500),
-                ("cache", 0o000),
-                ("", 0o555),
-            ] {
+            for (directory, mode) in
+                [("cache/module/deep", 0o555), ("cache/module", 0o500), ("cache", 0o000), ("", 0o555)]
+            {
                 let permissions = Permissions::from_mode(mode);
                 fs::set_permissions(target.join(directory), permissions)?;
             }

@@ -39,9 +39,7 @@ pub fn spawn_blocking<T: Send + 'static>(
 ///
 /// # Errors
 /// That of the work, or if the runtime shuts down first.
-pub async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     spawn_blocking(work).await.map_err(io::Error::other)?
 }
 

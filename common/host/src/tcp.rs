@@ -37,9 +37,7 @@ pub fn tcp_sockets(table: &str) -> io::Result<impl Iterator<Item = TcpSocket> + 
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         file => Some(file?),
     };
-    let lines = file
-        .into_iter()
-        .flat_map(|file| BufReader::new(file).lines());
+    let lines = file.into_iter().flat_map(|file| BufReader::new(file).lines());
     Ok(lines.map_while(Result::ok).filter_map(|line| parse(&line)))
 }
 
@@ -49,10 +47,7 @@ fn parse(line: &str) -> Option<TcpSocket> {
     let mut fields = line.split_ascii_whitespace();
     let end = |field: &str| {
         let (address, port) = field.rsplit_once(':')?;
-        Some(SocketAddr::new(
-            parse_address(address)?,
-            u16::from_str_radix(port, 16).ok()?,
-        ))
+        Some(SocketAddr::new(parse_address(address)?, u16::from_str_radix(port, 16).ok()?))
     };
     Some(TcpSocket {
         local: end(fields.nth(1)?)?,
@@ -91,12 +86,8 @@ mod tests {
             let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
 
             let state = |local: SocketAddr| {
-                let mut sockets = TCP_TABLES
-                    .iter()
-                    .flat_map(|table| tcp_sockets(table).unwrap());
-                sockets
-                    .find(|socket| socket.local == local)
-                    .map(|socket| socket.state)
+                let mut sockets = TCP_TABLES.iter().flat_map(|table| tcp_sockets(table).unwrap());
+                sockets.find(|socket| socket.local == local).map(|socket| socket.state)
             };
 
             assert_eq!(state(listener.local_addr().unwrap()), Some(TCP_LISTEN));

@@ -29,11 +29,7 @@ pub fn render_line(line: &[u8]) -> String {
     };
     text.rsplit('\r')
         .map(|part| {
-            if is_unreadable(part) {
-                BINARY_LINE.to_owned()
-            } else {
-                strip_str(part).to_string().trim_end().to_owned()
-            }
+            if is_unreadable(part) { BINARY_LINE.to_owned() } else { strip_str(part).to_string().trim_end().to_owned() }
         })
         .find(|part| !part.is_empty())
         .unwrap_or_default()

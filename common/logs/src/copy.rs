@@ -16,11 +16,7 @@ use crate::times::{SEGMENT_BYTES, TimeWriter, times_in};
 ///
 /// # Errors
 /// If the times are unreadable.
-pub fn times_of_lines(
-    log_directory: &Path,
-    chunk: &mut Chunk,
-    limit: usize,
-) -> io::Result<LogTimes> {
+pub fn times_of_lines(log_directory: &Path, chunk: &mut Chunk, limit: usize) -> io::Result<LogTimes> {
     let range = chunk.start()..chunk.next_offset;
     let all = retry_on_rotation(|| times_in(&segments(log_directory)?, range.clone()))?;
     let every_line = Pattern::default();
@@ -40,12 +36,7 @@ pub fn times_of_lines(
 ///
 /// # Errors
 /// If the disk fails: the copy then ends somewhere in the chunk. Also if the disk is nearly full.
-pub fn append_to_copy(
-    root: &Path,
-    owner: &LogOwner,
-    chunk: &Chunk,
-    times: &LogTimes,
-) -> io::Result<()> {
+pub fn append_to_copy(root: &Path, owner: &LogOwner, chunk: &Chunk, times: &LogTimes) -> io::Result<()> {
     let directory = StoredLog::path_for(root, owner);
     let end = length(&directory)?;
     if chunk.start() < end {

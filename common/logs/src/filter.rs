@@ -59,8 +59,7 @@ fn expression(text: &str) -> String {
     let mut expression = String::new();
     let mut previous: Option<char> = None;
     for letter in text.chars() {
-        if previous.is_some_and(|previous| !previous.is_alphanumeric() || !letter.is_alphanumeric())
-        {
+        if previous.is_some_and(|previous| !previous.is_alphanumeric() || !letter.is_alphanumeric()) {
             expression.push_str(r"(?-u:\x1b\[[0-9;]*m)*");
         }
         expression.push_str(&regex::escape(letter.encode_utf8(&mut [0; 4])));
@@ -82,10 +81,7 @@ pub struct LastLines {
 impl LastLines {
     /// Keeps at most `limit` lines, or fewer if they are very long.
     pub fn new(limit: u32) -> Self {
-        Self {
-            limit: limit as usize,
-            ..Self::default()
-        }
+        Self { limit: limit as usize, ..Self::default() }
     }
 
     /// A search that repeats `step`, which adds lines, until it breaks, and then yields the newest `limit` ones.

@@ -23,9 +23,7 @@ pub use filter::{LastLines, Pattern};
 pub use lines::{Line, Lines, read_lines, read_rest};
 pub use retention::{disk_share, enforce_retention, is_disk_low};
 pub use search::search;
-pub use segments::{
-    Chunk, Segment, length, line_start, offset_of_last_lines, read, segment_path, segments,
-};
+pub use segments::{Chunk, Segment, length, line_start, offset_of_last_lines, read, segment_path, segments};
 pub use stored::{StoredLog, list, write_owner};
 pub use stream::{FoundLines, json_lines};
 pub use times::{SEGMENT_BYTES, SEGMENT_SPAN, TimeWriter, offset_since};

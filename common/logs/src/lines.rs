@@ -55,19 +55,12 @@ pub fn read_rest(log_directory: &Path, after: u64, limit: usize) -> io::Result<L
     })
 }
 
-fn read_with(
-    log_directory: &Path,
-    after: u64,
-    limit: usize,
-    trim: impl Fn(&mut Chunk, bool),
-) -> io::Result<Lines> {
+fn read_with(log_directory: &Path, after: u64, limit: usize, trim: impl Fn(&mut Chunk, bool)) -> io::Result<Lines> {
     retry_on_rotation(|| {
         let segments = segments(log_directory)?;
         let mut chunk = read_from(&segments, after, limit)?;
         // A line that ends at a gap will never be finished.
-        let is_last = segments
-            .last()
-            .is_none_or(|last| last.start <= chunk.next_offset);
+        let is_last = segments.last().is_none_or(|last| last.start <= chunk.next_offset);
         trim(&mut chunk, is_last);
         Ok(Lines {
             lines: lines_of(&segments, &chunk, &Pattern::default())?,
@@ -85,11 +78,7 @@ pub(crate) fn end_with_line(chunk: &mut Chunk, limit: usize) {
 }
 
 /// The lines of a chunk that match. Times are read only if there are any.
-pub(crate) fn lines_of(
-    segments: &[Segment],
-    chunk: &Chunk,
-    pattern: &Pattern,
-) -> io::Result<Vec<Line>> {
+pub(crate) fn lines_of(segments: &[Segment], chunk: &Chunk, pattern: &Pattern) -> io::Result<Vec<Line>> {
     let found: Vec<Range<usize>> = pattern.lines_in(&chunk.bytes).collect();
     if found.is_empty() {
         return Ok(Vec::new());
@@ -99,11 +88,7 @@ pub(crate) fn lines_of(
         let offset = chunk.start() + range.start as u64;
         let bytes = &chunk.bytes[range];
         let bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);
-        Line {
-            offset,
-            time: times.at(offset).unwrap_or_default(),
-            text: String::from_utf8_lossy(bytes).into_owned(),
-        }
+        Line { offset, time: times.at(offset).unwrap_or_default(), text: String::from_utf8_lossy(bytes).into_owned() }
     };
     Ok(found.into_iter().map(line).collect())
 }

@@ -97,10 +97,7 @@ fn retention_of(logs: &[&StoredLog]) -> LogRetention {
     let recent = owners.filter(|owner| Some(owner.instance) >= settled);
     let widest = recent
         .map(|owner| owner.retention)
-        .reduce(|one, other| LogRetention {
-            bytes: one.bytes.max(other.bytes),
-            age: one.age.max(other.age),
-        });
+        .reduce(|one, other| LogRetention { bytes: one.bytes.max(other.bytes), age: one.age.max(other.age) });
     widest.unwrap_or_default()
 }
 

@@ -26,9 +26,7 @@ const BLOCK_BYTES: usize = 128 << 10;
 /// # Errors
 /// If a log is unreadable.
 pub fn search(mut logs: Vec<StoredLog>, search: &LogSearch) -> io::Result<FoundLines> {
-    logs.retain(|StoredLog { owner, .. }| {
-        search.selects(Some(owner.instance), owner.instance_type.as_ref())
-    });
+    logs.retain(|StoredLog { owner, .. }| search.selects(Some(owner.instance), owner.instance_type.as_ref()));
     logs.sort_by_key(|log| log.owner.instance);
     // A log that has just moved may be listed twice.
     logs.dedup_by_key(|log| log.owner.instance);
@@ -69,12 +67,7 @@ struct Cursor {
 
 impl Cursor {
     fn open(log: StoredLog, search: &LogSearch) -> io::Result<Self> {
-        let mut cursor = Self {
-            segments: segments(log.current_directory())?,
-            log,
-            start: 0,
-            end: 0,
-        };
+        let mut cursor = Self { segments: segments(log.current_directory())?, log, start: 0, end: 0 };
         (cursor.start, cursor.end) = cursor.read(|segments| {
             let length = read_from(segments, u64::MAX, 1)?.next_offset;
             let start = offset_at(segments, search.since.unwrap_or_default())?;
@@ -171,9 +164,7 @@ fn line_start(segments: &[Segment], offset: u64) -> io::Result<u64> {
 fn line_end(segments: &[Segment], offset: u64) -> io::Result<u64> {
     let chunk = read_from(segments, offset, BLOCK_BYTES)?;
     let length = chunk.bytes.iter().position(|byte| *byte == b'\n');
-    Ok(length.map_or(chunk.next_offset, |length| {
-        chunk.start() + length as u64 + 1
-    }))
+    Ok(length.map_or(chunk.next_offset, |length| chunk.start() + length as u64 + 1))
 }
 
 /// Yields the matching lines of several logs, oldest first.
@@ -193,12 +184,7 @@ impl Merge {
             queue.push(Reverse((cursor.time_at(cursor.start)?, logs.len())));
             logs.push((cursor, VecDeque::new()));
         }
-        Ok(Self {
-            logs,
-            queue,
-            pattern,
-            search,
-        })
+        Ok(Self { logs, queue, pattern, search })
     }
 
     /// Takes the next line of a log, if it has one, and reads at most one block.

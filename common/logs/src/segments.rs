@@ -162,17 +162,10 @@ pub fn segments(log_directory: &Path) -> io::Result<Vec<Segment>> {
     let mut found = Vec::new();
     for entry in entries {
         let entry = entry?;
-        let start = entry.file_name().to_str().and_then(|name| {
-            name.strip_prefix(PREFIX)?
-                .strip_suffix(SUFFIX)?
-                .parse()
-                .ok()
-        });
+        let start =
+            entry.file_name().to_str().and_then(|name| name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok());
         if let Some(start) = start {
-            found.push(Segment {
-                start,
-                path: entry.path(),
-            });
+            found.push(Segment { start, path: entry.path() });
         }
     }
     found.sort_by_key(|segment| segment.start);
@@ -186,14 +179,9 @@ pub fn segment_path(log_directory: &Path, start: u64) -> PathBuf {
 
 /// Reads like [`read`], from segments that were listed before.
 pub(crate) fn read_from(segments: &[Segment], after: u64, limit: usize) -> io::Result<Chunk> {
-    let mut chunk = Chunk {
-        bytes: Vec::new(),
-        next_offset: after,
-    };
+    let mut chunk = Chunk { bytes: Vec::new(), next_offset: after };
     for (index, segment) in segments.iter().enumerate() {
-        let ends_before = segments
-            .get(index + 1)
-            .is_some_and(|next| next.start <= after);
+        let ends_before = segments.get(index + 1).is_some_and(|next| next.start <= after);
         if ends_before {
             continue;
         }
@@ -208,15 +196,11 @@ pub(crate) fn read_from(segments: &[Segment], after: u64, limit: usize) -> io::R
         if is_last {
             chunk.next_offset = chunk.next_offset.min(end);
         }
-        let wanted = usize::try_from(end.saturating_sub(chunk.next_offset))
-            .unwrap_or(usize::MAX)
-            .min(limit - chunk.bytes.len());
+        let wanted =
+            usize::try_from(end.saturating_sub(chunk.next_offset)).unwrap_or(usize::MAX).min(limit - chunk.bytes.len());
         let filled = chunk.bytes.len();
         chunk.bytes.resize(filled + wanted, 0);
-        file.read_exact_at(
-            &mut chunk.bytes[filled..],
-            chunk.next_offset - segment.start,
-        )?;
+        file.read_exact_at(&mut chunk.bytes[filled..], chunk.next_offset - segment.start)?;
         chunk.next_offset += wanted as u64;
         if chunk.bytes.len() == limit {
             break;

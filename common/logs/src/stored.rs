@@ -34,11 +34,7 @@ impl StoredLog {
     /// The log in the directory of an instance that exists; none if its owner has not been written.
     pub fn live(directory: PathBuf, root: &Path) -> Option<Self> {
         let owner = read_owner(&directory)?;
-        Some(Self {
-            moves_to: Some(Self::path_for(root, &owner)),
-            owner,
-            directory,
-        })
+        Some(Self { moves_to: Some(Self::path_for(root, &owner)), owner, directory })
     }
 
     /// The log at a [place](Self::path_for); none if the path is not such a place.
@@ -49,11 +45,7 @@ impl StoredLog {
             instance: InstanceId(number(&directory)?),
             ..LogOwner::default()
         };
-        Some(Self {
-            owner: read_owner(&directory).unwrap_or(unknown),
-            directory,
-            moves_to: None,
-        })
+        Some(Self { owner: read_owner(&directory).unwrap_or(unknown), directory, moves_to: None })
     }
 
     /// The logs of one application below `root`.

@@ -139,9 +139,7 @@ impl TimeWriter {
     /// True if the segment should end before more is written at `time`: it is old, or has too many marks.
     pub fn is_due(&self, time: Timestamp) -> bool {
         self.marks.count * MARK_BYTES >= SEGMENT_BYTES
-            || self
-                .first
-                .is_some_and(|first| time.since(first) >= SEGMENT_SPAN)
+            || self.first.is_some_and(|first| time.since(first) >= SEGMENT_SPAN)
     }
 }
 
@@ -211,9 +209,7 @@ pub(crate) fn offset_at(segments: &[Segment], time: Timestamp) -> io::Result<Opt
 pub(crate) fn offset_after(segments: &[Segment], time: Timestamp) -> io::Result<Option<u64>> {
     let mut end = None;
     for segment in segments.iter().rev() {
-        let first = Marks::open(segment)?
-            .map(|marks| marks.get(0))
-            .transpose()?;
+        let first = Marks::open(segment)?.map(|marks| marks.get(0)).transpose()?;
         if first.is_some_and(|(_, first)| first < time) || last_time(segment)? < time {
             break;
         }

@@ -27,10 +27,7 @@ struct ParsedFile<T> {
 impl<T: DeserializeOwned> CachedFile<T> {
     /// Reads nothing yet.
     pub fn new(path: PathBuf) -> Self {
-        Self {
-            path,
-            last: Mutex::default(),
-        }
+        Self { path, last: Mutex::default() }
     }
 
     /// The current content, or the last one while the file is missing or unreadable.

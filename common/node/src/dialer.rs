@@ -61,11 +61,7 @@ pub struct Destination {
 
 impl From<SocketAddr> for Destination {
     fn from(address: SocketAddr) -> Self {
-        Self {
-            address,
-            instance: None,
-            inner_port: None,
-        }
+        Self { address, instance: None, inner_port: None }
     }
 }
 
@@ -114,8 +110,7 @@ impl Dialer {
         if let Some(tls) = files.tls.get() {
             return Ok(tls);
         }
-        let identity =
-            NodeIdentity::load(&files.heart.with_file_name("tls")).map_err(io::Error::other)?;
+        let identity = NodeIdentity::load(&files.heart.with_file_name("tls")).map_err(io::Error::other)?;
         let tls = Tls::new(identity.ok_or(io::ErrorKind::NotFound)?).map_err(io::Error::other)?;
         Ok(files.tls.get_or_init(|| tls))
     }
@@ -136,18 +131,11 @@ impl Dialer {
     ///
     /// # Errors
     /// The outer one if the time is up.
-    pub async fn connect_within(
-        &self,
-        to: Destination,
-        limit: Duration,
-    ) -> Result<io::Result<Stream>, Elapsed> {
+    pub async fn connect_within(&self, to: Destination, limit: Duration) -> Result<io::Result<Stream>, Elapsed> {
         let tunnel = match self.route(to) {
             Ok(Some(tunnel)) => tunnel,
             Ok(None) => {
-                return timeout(limit, async {
-                    self.connect_plainly(to).await.map(Either::Left)
-                })
-                .await;
+                return timeout(limit, async { self.connect_plainly(to).await.map(Either::Left) }).await;
             }
             Err(error) => return Ok(Err(error)),
         };
@@ -157,10 +145,7 @@ impl Dialer {
                 return Ok(outcome);
             }
             let socket = timeout(limit, TcpStream::connect(tunnel.1)).await?;
-            timeout(BUSY_TUNNEL_TIMEOUT, async {
-                self.ask_on_new_link(tunnel, request, socket?).await
-            })
-            .await
+            timeout(BUSY_TUNNEL_TIMEOUT, async { self.ask_on_new_link(tunnel, request, socket?).await }).await
         })
         .await
     }
@@ -175,11 +160,7 @@ impl Dialer {
     }
 
     /// The outcome of a request; none if no idle link works.
-    async fn ask_on_idle_link(
-        &self,
-        tunnel: TunnelAddress,
-        request: TunnelRequest,
-    ) -> Option<io::Result<Stream>> {
+    async fn ask_on_idle_link(&self, tunnel: TunnelAddress, request: TunnelRequest) -> Option<io::Result<Stream>> {
         // A start takes longer than the wait for a link.
         if matches!(request, TunnelRequest::Wake(_)) {
             return None;
@@ -207,20 +188,14 @@ impl Dialer {
 
     /// The tunnel that leads to a destination; none if it is reached directly.
     fn route(&self, to: Destination) -> io::Result<Option<TunnelAddress>> {
-        let mesh = self
-            .mesh()
-            .filter(|mesh| match (to.instance, to.inner_port) {
-                (_, Some(_)) => true,
-                (Some(_), None) => mesh.is_encrypted && !to.address.ip().is_loopback(),
-                // An offered database may be on a node's machine, but not behind its tunnel.
-                (None, None) => mesh.is_encrypted && mesh.leads_to(to.address),
-            });
+        let mesh = self.mesh().filter(|mesh| match (to.instance, to.inner_port) {
+            (_, Some(_)) => true,
+            (Some(_), None) => mesh.is_encrypted && !to.address.ip().is_loopback(),
+            // An offered database may be on a node's machine, but not behind its tunnel.
+            (None, None) => mesh.is_encrypted && mesh.leads_to(to.address),
+        });
         // Routes can name a node a moment before the mesh does.
-        if mesh.as_ref().is_some_and(|mesh| {
-            mesh.nodes
-                .values()
-                .all(|node| node.address != to.address.ip())
-        }) {
+        if mesh.as_ref().is_some_and(|mesh| mesh.nodes.values().all(|node| node.address != to.address.ip())) {
             return Err(rustix::io::Errno::HOSTUNREACH.into());
         }
         self.tunnel_to(mesh.as_deref(), to.address)
@@ -231,9 +206,7 @@ impl Dialer {
     /// # Errors
     /// As for TCP, and if no other machine has a tunnel at this address.
     pub async fn connect_encrypted(&self, to: SocketAddr) -> io::Result<Stream> {
-        let tunnel = self
-            .tunnel_to(self.mesh().as_deref(), to)?
-            .ok_or(io::ErrorKind::HostUnreachable)?;
+        let tunnel = self.tunnel_to(self.mesh().as_deref(), to)?.ok_or(io::ErrorKind::HostUnreachable)?;
         self.ask(tunnel, TunnelRequest::connect(to.into())).await
     }
 
@@ -264,9 +237,7 @@ impl Dialer {
     /// If its agent is unreachable, or cannot start it.
     pub async fn wake(&self, instance: InstanceId, node: IpAddr) -> io::Result<()> {
         match self.tunnel_to(self.mesh().as_deref(), (node, 0).into())? {
-            Some(tunnel) => Box::pin(self.ask(tunnel, TunnelRequest::Wake(instance)))
-                .await
-                .map(drop),
+            Some(tunnel) => Box::pin(self.ask(tunnel, TunnelRequest::Wake(instance))).await.map(drop),
             None => local::wake(&self.files()?.heart, instance).await,
         }
     }
@@ -278,9 +249,7 @@ impl Dialer {
     /// The tunnel for an address on another machine. If several nodes have had the address, the newest is chosen.
     fn tunnel_to(&self, mesh: Option<&Mesh>, to: SocketAddr) -> io::Result<Option<TunnelAddress>> {
         let Some(mesh) = mesh else { return Ok(None) };
-        let tunnels = mesh
-            .remote_tunnels(self.tls()?.identity().node)
-            .filter(|(_, address, _)| *address == to.ip());
+        let tunnels = mesh.remote_tunnels(self.tls()?.identity().node).filter(|(_, address, _)| *address == to.ip());
         let chosen = tunnels.max_by_key(|(node, _, ports)| (ports.leads_to(to.port()), *node));
         Ok(chosen.map(|(node, address, ports)| (node, (address, ports.tunnel).into())))
     }

@@ -40,9 +40,7 @@ impl DiskKey {
     /// If the operating system provides no random numbers.
     pub fn seal(&self, text: &[u8]) -> io::Result<Vec<u8>> {
         let mut sealed = text.to_vec();
-        let nonce = self
-            .0
-            .seal_in_place_append_tag(Aad::from(MAGIC), &mut sealed);
+        let nonce = self.0.seal_in_place_append_tag(Aad::from(MAGIC), &mut sealed);
         let nonce = nonce.map_err(|_| io::Error::other("could not encrypt the data"))?;
         Ok([MAGIC, nonce.as_ref(), &sealed].concat())
     }

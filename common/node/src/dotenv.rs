@@ -127,25 +127,19 @@ fn read_lines(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
         let statement = first.trim_start();
         let statement = statement.strip_prefix("export ").unwrap_or(statement);
         let separator = statement.find(['=', ':']);
-        let separator = separator.ok_or_else(|| DotenvError {
-            line,
-            reason: "has no `=` between a name and a value".to_owned(),
-        })?;
+        let separator = separator
+            .ok_or_else(|| DotenvError { line, reason: "has no `=` between a name and a value".to_owned() })?;
         let name = statement[..separator].trim();
         if let Some(reason) = name_fault(name) {
             return Err(DotenvError { line, reason });
         }
         // Parse the rest of the whole text, because a value may span several lines.
         let value = &rest[first.len() - statement.len() + separator + 1..];
-        let (value, consumed) = read_value(value, &mut earlier).map_err(|error| DotenvError {
-            line,
-            reason: error.to_string(),
-        })?;
+        let (value, consumed) =
+            read_value(value, &mut earlier).map_err(|error| DotenvError { line, reason: error.to_string() })?;
         let consumed = &rest[..first.len() - statement.len() + separator + 1 + consumed];
         line += consumed.matches('\n').count() + 1;
-        rest = rest[consumed.len()..]
-            .split_once('\n')
-            .map_or("", |(_, after)| after);
+        rest = rest[consumed.len()..].split_once('\n').map_or("", |(_, after)| after);
         earlier.variables.insert(name.to_owned(), value);
     }
     Ok(earlier.variables)
@@ -153,11 +147,10 @@ fn read_lines(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
 
 /// JSON, as `heroku config --json` prints it.
 fn read_object(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
-    let object: BTreeMap<String, Value> =
-        serde_json::from_str(text).map_err(|error| DotenvError {
-            line: error.line().max(1),
-            reason: "is not part of a JSON object with variables".to_owned(),
-        })?;
+    let object: BTreeMap<String, Value> = serde_json::from_str(text).map_err(|error| DotenvError {
+        line: error.line().max(1),
+        reason: "is not part of a JSON object with variables".to_owned(),
+    })?;
     for name in object.keys() {
         if let Some(reason) = name_fault(name) {
             let before = text.split(&format!("\"{name}\"")).next();
@@ -171,9 +164,7 @@ fn read_object(text: &str) -> Result<BTreeMap<String, String>, DotenvError> {
         other => Some(other.to_string()),
     };
     let variables = object.into_iter();
-    Ok(variables
-        .filter_map(|(name, reported)| Some((name, value(reported)?)))
-        .collect())
+    Ok(variables.filter_map(|(name, reported)| Some((name, value(reported)?))).collect())
 }
 
 /// The value at the start of a text, and the length up to the end of its line, which may hold a comment.
@@ -183,10 +174,7 @@ fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize),
     let quote = inner.chars().next().filter(|first| "'\"`".contains(*first));
     let Some(quote) = quote else {
         let line = inner.split('\n').next().unwrap_or_default();
-        let end = [" #", "\t#"]
-            .iter()
-            .filter_map(|separator| line.find(separator))
-            .min();
+        let end = [" #", "\t#"].iter().filter_map(|separator| line.find(separator)).min();
         let value = line[..end.unwrap_or(line.len())].trim();
         let is_comment = indent > 0 && value.starts_with('#');
         let value = if is_comment { "" } else { value };
@@ -205,10 +193,7 @@ fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize),
         }
         consumed += next.len_utf8();
         let literal = match next {
-            '\\' => inner[consumed..]
-                .chars()
-                .next()
-                .ok_or(ValueError::UnclosedQuote)?,
+            '\\' => inner[consumed..].chars().next().ok_or(ValueError::UnclosedQuote)?,
             other => other,
         };
         if next == '\\' {
@@ -220,11 +205,7 @@ fn read_value(text: &str, earlier: &mut EarlierLines) -> Result<(String, usize),
 }
 
 /// The text in the quotes at the start of a text, and its length including them.
-fn read_quoted(
-    text: &str,
-    quote: char,
-    earlier: &mut EarlierLines,
-) -> Result<(String, usize), ValueError> {
+fn read_quoted(text: &str, quote: char, earlier: &mut EarlierLines) -> Result<(String, usize), ValueError> {
     let mut value = String::new();
     let mut characters = text.char_indices().skip(1);
     while let Some((at, character)) = characters.next() {
@@ -256,8 +237,7 @@ fn read_quoted(
 /// The name in `${NAME}` at the start of a text.
 fn referenced_name(text: &str) -> Option<&str> {
     let inner = text.strip_prefix("${")?;
-    let end =
-        inner.find(|character: char| !character.is_ascii_alphanumeric() && character != '_')?;
+    let end = inner.find(|character: char| !character.is_ascii_alphanumeric() && character != '_')?;
     inner[end..].starts_with('}').then_some(&inner[..end])
 }
 
@@ -289,8 +269,7 @@ fn needs_double_quotes(value: &str) -> bool {
 /// Formats variables so that [`parse`] reads back the same values, as do libraries if they are [portable](is_portable).
 pub fn write<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let is_plain = |value: &str| {
-        let allowed =
-            |character: char| character.is_ascii_alphanumeric() || "-_./:@%+,=".contains(character);
+        let allowed = |character: char| character.is_ascii_alphanumeric() || "-_./:@%+,=".contains(character);
         value.chars().all(allowed)
     };
     let line = |(name, value): (&str, &str)| match value {
@@ -313,9 +292,7 @@ mod tests {
 
     fn read(text: &str) -> BTreeMap<String, String> {
         let variables = parse(text).unwrap().variables.into_iter();
-        variables
-            .map(|(name, value)| (name.to_string(), value))
-            .collect()
+        variables.map(|(name, value)| (name.to_string(), value)).collect()
     }
 
     #[test]
@@ -340,10 +317,7 @@ mod tests {
             ("{\"A\": \"a\\\\nb\", \"B\": null}", "a\\nb"),
             ("A='a # \\n $B' # text", "a # \\n $B"),
             ("A=\"a\\nb \\\"c\\\" \\$d \\w\"", "a\nb \"c\" $d \\w"),
-            (
-                "A=\"-----BEGIN\nabc\n-----END\"",
-                "-----BEGIN\nabc\n-----END",
-            ),
+            ("A=\"-----BEGIN\nabc\n-----END\"", "-----BEGIN\nabc\n-----END"),
             ("A=`it's \"fine\"`", "it's \"fine\""),
             ("A=postgres://u:p@h/db?a=b&c", "postgres://u:p@h/db?a=b&c"),
             ("A=pa$$word${NOT}", "pa$$word${NOT}"),
@@ -359,10 +333,7 @@ mod tests {
     #[test]
     fn line_without_an_assignment_is_reported() {
         let error = parse("A=\"1\n2\"\n\nnothing here\n").unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            "line 4 has no `=` between a name and a value"
-        );
+        assert_eq!(error.to_string(), "line 4 has no `=` between a name and a value");
         for (text, line, reason) in [
             ("A=1\nB='open\n", 2, "no end"),
             ("A='1\n2'\ndiscovery.type=single\n", 3, "`discovery.type`"),
@@ -385,15 +356,7 @@ mod tests {
 
     #[test]
     fn variables_round_trip_through_a_dotenv_file() {
-        let values = [
-            "",
-            "a b",
-            "it's",
-            "a\n'b' \"c\" \\ ${A}",
-            "#",
-            "ü\\n",
-            "a=b",
-        ];
+        let values = ["", "a b", "it's", "a\n'b' \"c\" \\ ${A}", "#", "ü\\n", "a=b"];
         let names = ["A", "B", "C", "D", "E", "F", "G"];
         let text = write(names.into_iter().zip(values));
         let found: Vec<String> = read(&text).into_values().collect();
@@ -422,16 +385,12 @@ mod tests {
     #[test]
     fn references_that_double_a_value_are_refused_at_the_limit() {
         for quote in ["", "\""] {
-            let doubling =
-                (0..64).map(|n| format!("A{}={quote}${{A{n}}}${{A{n}}}{quote}\n", n + 1));
+            let doubling = (0..64).map(|n| format!("A{}={quote}${{A{n}}}${{A{n}}}{quote}\n", n + 1));
             let text = format!("A0=xxxxxxxxxx\n{}", String::from_iter(doubling));
 
             let error = parse(&text).unwrap_err();
 
-            assert_eq!(
-                error.to_string(),
-                "line 15 has references that make its value larger than 100 KiB"
-            );
+            assert_eq!(error.to_string(), "line 15 has references that make its value larger than 100 KiB");
         }
     }
 
@@ -439,18 +398,11 @@ mod tests {
     #[test]
     fn many_copies_of_a_large_value_are_refused_at_the_limit() {
         let copies = (0..50_000).map(|n| format!("B{n}=${{A}}\n"));
-        let text = format!(
-            "A={}\n{}",
-            "x".repeat(VALUE_MAX_BYTES),
-            String::from_iter(copies)
-        );
+        let text = format!("A={}\n{}", "x".repeat(VALUE_MAX_BYTES), String::from_iter(copies));
 
         let error = parse(&text).unwrap_err();
 
-        assert_eq!(
-            error.to_string(),
-            "line 12 has references that make the file larger than 1 MiB"
-        );
+        assert_eq!(error.to_string(), "line 12 has references that make the file larger than 1 MiB");
     }
 
     #[test]

@@ -18,9 +18,7 @@ pub struct Gate {
 impl Gate {
     /// Accepts tokens with this SHA-256 hash, in hexadecimal. Without a hash, only pacemakers have access.
     pub fn new(token_hashes: Vec<String>) -> Self {
-        Self {
-            token_hashes: token_hashes.into(),
-        }
+        Self { token_hashes: token_hashes.into() }
     }
 
     /// True if a request is allowed; `peer` is the identity in its certificate.
@@ -30,13 +28,10 @@ impl Gate {
 
     /// Comparing hashes instead of tokens makes timing attacks useless.
     fn has_valid_token(&self, headers: &HeaderMap) -> bool {
-        headers
-            .get(AUTHORIZATION)
-            .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "))
-            .is_some_and(|token| {
-                let hash = Digest::of(token.as_bytes());
-                self.token_hashes.iter().any(|known| known == hash.as_str())
-            })
+        headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer ")).is_some_and(|token| {
+            let hash = Digest::of(token.as_bytes());
+            self.token_hashes.iter().any(|known| known == hash.as_str())
+        })
     }
 }
 
@@ -50,12 +45,7 @@ mod tests {
     use super::*;
 
     fn peer(role: Role, expires: Timestamp) -> PeerIdentity {
-        PeerIdentity {
-            cluster: "c1".to_owned(),
-            node: NodeId(1),
-            roles: [role].into(),
-            expires,
-        }
+        PeerIdentity { cluster: "c1".to_owned(), node: NodeId(1), roles: [role].into(), expires }
     }
 
     #[test]
@@ -70,21 +60,12 @@ mod tests {
 
         assert!(gate.admits(Some(&peer(Role::Pacemaker, later)), &no_headers));
         assert!(gate.admits(None, &with_bearer("Bearer known")));
-        assert!(gate.admits(
-            Some(&peer(Role::Heart, later)),
-            &with_bearer("Bearer known")
-        ));
+        assert!(gate.admits(Some(&peer(Role::Heart, later)), &with_bearer("Bearer known")));
 
         assert!(!gate.admits(None, &no_headers));
         assert!(!gate.admits(Some(&peer(Role::Heart, later)), &no_headers));
         assert!(!gate.admits(Some(&peer(Role::Pacemaker, Timestamp(1))), &no_headers));
-        for text in [
-            "Bearer unknown",
-            "Bearer ",
-            "bearer known",
-            "known",
-            "Basic known",
-        ] {
+        for text in ["Bearer unknown", "Bearer ", "bearer known", "known", "Basic known"] {
             assert!(!gate.admits(None, &with_bearer(text)), "{text}");
         }
         assert!(!Gate::new(Vec::new()).admits(None, &with_bearer("Bearer ")));

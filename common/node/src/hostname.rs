@@ -20,6 +20,5 @@ pub fn read(text: &str) -> Option<HostPattern> {
         Some(_) => HostPattern::parse(&format!("*.{host}")),
         None => HostPattern::parse(host),
     };
-    name.ok()
-        .filter(|name| name.as_str().parse::<IpAddr>().is_err())
+    name.ok().filter(|name| name.as_str().parse::<IpAddr>().is_err())
 }

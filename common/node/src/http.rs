@@ -11,10 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// A client that names itself, has a timeout, and follows no redirect. A redirect could take a token to another host,
 /// or lead to an internal service.
 pub fn builder() -> ClientBuilder {
-    reqwest::Client::builder()
-        .user_agent("paasmaker")
-        .timeout(TIMEOUT)
-        .redirect(Policy::none())
+    reqwest::Client::builder().user_agent("paasmaker").timeout(TIMEOUT).redirect(Policy::none())
 }
 
 /// A client that follows redirects, for requests that a redirect cannot harm.
@@ -37,8 +34,7 @@ mod tests {
             for status in ["302 Found", "302 Found", "204 No Content"] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 assert_ne!(stream.read(&mut [0; 1024]).await.unwrap(), 0);
-                let response =
-                    format!("HTTP/1.1 {status}\r\nlocation: /next\r\nconnection: close\r\n\r\n");
+                let response = format!("HTTP/1.1 {status}\r\nlocation: /next\r\nconnection: close\r\n\r\n");
                 stream.write_all(response.as_bytes()).await.unwrap();
             }
         });

@@ -7,13 +7,13 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use openidconnect::core::{
-    CoreAuthDisplay, CoreClaimName, CoreClaimType, CoreClientAuthMethod, CoreGrantType,
-    CoreJsonWebKey, CoreJweContentEncryptionAlgorithm, CoreJweKeyManagementAlgorithm,
-    CoreResponseMode, CoreResponseType, CoreSubjectIdentifierType,
+    CoreAuthDisplay, CoreClaimName, CoreClaimType, CoreClientAuthMethod, CoreGrantType, CoreJsonWebKey,
+    CoreJweContentEncryptionAlgorithm, CoreJweKeyManagementAlgorithm, CoreResponseMode, CoreResponseType,
+    CoreSubjectIdentifierType,
 };
 use openidconnect::{
-    AdditionalProviderMetadata, AsyncHttpClient, DeviceAuthorizationUrl, HttpRequest, HttpResponse,
-    IssuerUrl, ProviderMetadata,
+    AdditionalProviderMetadata, AsyncHttpClient, DeviceAuthorizationUrl, HttpRequest, HttpResponse, IssuerUrl,
+    ProviderMetadata,
 };
 use serde::{Deserialize, Serialize};
 
@@ -108,9 +108,7 @@ pub fn issuer_url(text: &str) -> Result<IssuerUrl, ProviderError> {
     let is_allowed = text.starts_with("https://") || is_loopback(text);
     let url = IssuerUrl::new(text.to_owned()).ok();
     url.filter(|_| is_allowed).ok_or_else(|| {
-        ProviderError(format!(
-            "`{text}` is not the URL of an issuer, such as https://login.example.com/realms/company"
-        ))
+        ProviderError(format!("`{text}` is not the URL of an issuer, such as https://login.example.com/realms/company"))
     })
 }
 
@@ -137,15 +135,9 @@ impl<'c> AsyncHttpClient<'c> for Http {
             let mut response = HttpResponse::new(Vec::new());
             *response.status_mut() = answer.status();
             response.headers_mut().clone_from(answer.headers());
-            while let Some(part) = answer
-                .chunk()
-                .await
-                .map_err(|error| ProviderError::of(&error))?
-            {
+            while let Some(part) = answer.chunk().await.map_err(|error| ProviderError::of(&error))? {
                 if response.body().len().saturating_add(part.len()) > ANSWER_MAX_BYTES {
-                    return Err(ProviderError(format!(
-                        "the answer has more than {ANSWER_MAX_BYTES} bytes"
-                    )));
+                    return Err(ProviderError(format!("the answer has more than {ANSWER_MAX_BYTES} bytes")));
                 }
                 response.body_mut().extend_from_slice(&part);
             }

@@ -87,40 +87,22 @@ impl RemoteImage {
     pub fn new(name: &str, registries: &[RegistryAccess]) -> Result<Self, RegistryError> {
         let mut reference: Reference = name.parse().map_err(|_| RegistryError::Name)?;
         let registry = reference.registry().to_ascii_lowercase();
-        let known = registries
-            .iter()
-            .find(|one| one.registry == registry)
-            .cloned();
-        let access = known.unwrap_or(RegistryAccess {
-            registry,
-            mirror: None,
-            login: None,
-        });
+        let known = registries.iter().find(|one| one.registry == registry).cloned();
+        let access = known.unwrap_or(RegistryAccess { registry, mirror: None, login: None });
         if let Some(mirror) = &access.mirror {
             reference.set_mirror_registry(mirror.clone());
         }
         let is_local = access.is_local();
         let client = Client::new(ClientConfig {
-            protocol: if is_local {
-                ClientProtocol::Http
-            } else {
-                ClientProtocol::Https
-            },
+            protocol: if is_local { ClientProtocol::Http } else { ClientProtocol::Https },
             connect_timeout: Some(TIMEOUT),
             read_timeout: Some(TIMEOUT),
             ..ClientConfig::default()
         });
-        let login = access
-            .login
-            .map_or(RegistryAuth::Anonymous, |(name, password)| {
-                RegistryAuth::Basic(name, password.reveal().to_owned())
-            });
-        Ok(Self {
-            client,
-            reference,
-            login,
-            is_local,
-        })
+        let login = access.login.map_or(RegistryAuth::Anonymous, |(name, password)| {
+            RegistryAuth::Basic(name, password.reveal().to_owned())
+        });
+        Ok(Self { client, reference, login, is_local })
     }
 
     /// The name of an image without its registry and its tag, as webhooks have it.
@@ -134,9 +116,7 @@ impl RemoteImage {
     /// If the registry does not have it, or does not respond.
     pub async fn digest(&self) -> Result<String, RegistryError> {
         self.with_retries(|| async {
-            let digest = self
-                .client
-                .fetch_manifest_digest(&self.reference, &self.login);
+            let digest = self.client.fetch_manifest_digest(&self.reference, &self.login);
             digest.await.map_err(|error| self.explain(&error))
         })
         .await
@@ -156,11 +136,7 @@ impl RemoteImage {
             pulled.map_err(|error| self.explain(&error))
         };
         let (manifest, _) = self.with_retries(pull).await?;
-        let bytes = manifest
-            .layers
-            .iter()
-            .map(blob_size)
-            .fold(0, u64::saturating_add);
+        let bytes = manifest.layers.iter().map(blob_size).fold(0, u64::saturating_add);
         let layers = manifest.layers.len();
         if bytes > IMAGES_MAX_BYTES || layers > LAYERS_MAX {
             return Err(RegistryError::TooLarge { bytes, layers });
@@ -200,24 +176,14 @@ impl RemoteImage {
         .await
     }
 
-    async fn copy_blob(
-        &self,
-        blob: &OciDescriptor,
-        out: &mut (impl AsyncWrite + Unpin),
-    ) -> Result<(), RegistryError> {
+    async fn copy_blob(&self, blob: &OciDescriptor, out: &mut (impl AsyncWrite + Unpin)) -> Result<(), RegistryError> {
         // Only the digest is passed on, because a descriptor may name any other URL.
-        let started = Box::pin(
-            self.client
-                .pull_blob_stream(&self.reference, blob.digest.as_str()),
-        )
-        .await;
+        let started = Box::pin(self.client.pull_blob_stream(&self.reference, blob.digest.as_str())).await;
         let mut stream = started.map_err(|error| self.explain(&error))?;
         let mut remaining = blob_size(blob);
         while let Some(chunk) = stream.next().await {
             let chunk = chunk.map_err(|error| self.unreachable(&error))?;
-            remaining = remaining
-                .checked_sub(chunk.len() as u64)
-                .ok_or_else(|| self.invalid())?;
+            remaining = remaining.checked_sub(chunk.len() as u64).ok_or_else(|| self.invalid())?;
             out.write_all(&chunk).await.map_err(RegistryError::Write)?;
         }
         Ok(())
@@ -236,19 +202,13 @@ impl RemoteImage {
             self.check_token_service().await?;
             Box::pin(request()).await
         };
-        Box::pin(retry(attempt, |outcome| {
-            outcome.as_ref().is_err_and(RegistryError::is_transient)
-        }))
-        .await
+        Box::pin(retry(attempt, |outcome| outcome.as_ref().is_err_and(RegistryError::is_transient))).await
     }
 
     /// Requests a token, if the registry uses them, to learn the status that the library discards.
     async fn check_token_service(&self) -> Result<(), RegistryError> {
         let failed = |error: reqwest::Error| self.unreachable(&error.without_url());
-        let client = crate::http::following_redirects()
-            .timeout(TIMEOUT)
-            .build()
-            .map_err(failed)?;
+        let client = crate::http::following_redirects().timeout(TIMEOUT).build().map_err(failed)?;
         let scheme = if self.is_local { "http" } else { "https" };
         let host = self.reference.resolve_registry();
         let ping = client.get(format!("{scheme}://{host}/v2/"));
@@ -273,10 +233,9 @@ impl RemoteImage {
         }
         match request.send().await.map_err(failed)?.status() {
             StatusCode::OK => Ok(()),
-            status if is_transient_status(status) => Err(RegistryError::Status(
-                format!("the token service of {host}"),
-                status,
-            )),
+            status if is_transient_status(status) => {
+                Err(RegistryError::Status(format!("the token service of {host}"), status))
+            }
             _ => Err(RegistryError::Denied(self.reference.registry().to_owned())),
         }
     }
@@ -303,15 +262,11 @@ impl RemoteImage {
             Cause::ImageManifestNotFoundError(_) | Cause::ServerError { code: 404, .. } => {
                 RegistryError::NotFound(registry)
             }
-            Cause::RegistryError { envelope, .. } => {
-                match envelope.errors.first().map(|first| &first.code) {
-                    Some(OciErrorCode::Denied | OciErrorCode::Unauthorized) => {
-                        RegistryError::Denied(registry)
-                    }
-                    Some(OciErrorCode::Toomanyrequests) => RegistryError::RateLimited(registry),
-                    _ => RegistryError::NotFound(registry),
-                }
-            }
+            Cause::RegistryError { envelope, .. } => match envelope.errors.first().map(|first| &first.code) {
+                Some(OciErrorCode::Denied | OciErrorCode::Unauthorized) => RegistryError::Denied(registry),
+                Some(OciErrorCode::Toomanyrequests) => RegistryError::RateLimited(registry),
+                _ => RegistryError::NotFound(registry),
+            },
             Cause::ServerError { code, .. } => match StatusCode::from_u16(*code) {
                 Ok(status) => RegistryError::Status(registry, status),
                 Err(_) => self.invalid(),

@@ -10,10 +10,7 @@ const RETRIES_MAX: u32 = 3;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(2));
 
 /// Repeats an attempt while its outcome is transient, a few times at most, and returns the last outcome.
-pub(crate) async fn retry<F: Future>(
-    attempt: impl Fn() -> F,
-    is_transient: impl Fn(&F::Output) -> bool,
-) -> F::Output {
+pub(crate) async fn retry<F: Future>(attempt: impl Fn() -> F, is_transient: impl Fn(&F::Output) -> bool) -> F::Output {
     for failures in 1..=RETRIES_MAX {
         match attempt().await {
             outcome if is_transient(&outcome) => {}

@@ -47,10 +47,7 @@ pub enum SignedFor<'a> {
 impl RuleKey {
     /// Derives the key.
     pub fn new(secret: &Secret) -> Self {
-        Self(hmac::Key::new(
-            hmac::HMAC_SHA256,
-            format!("rules {}", secret.reveal()).as_bytes(),
-        ))
+        Self(hmac::Key::new(hmac::HMAC_SHA256, format!("rules {}", secret.reveal()).as_bytes()))
     }
 
     /// The signature of a text.
@@ -60,11 +57,7 @@ impl RuleKey {
 
     /// Compares a signature in constant time.
     pub fn verifies(&self, purpose: SignedFor<'_>, text: &str, signature: &str) -> bool {
-        constant_time::verify_slices_are_equal(
-            self.signature(purpose, text).as_bytes(),
-            signature.as_bytes(),
-        )
-        .is_ok()
+        constant_time::verify_slices_are_equal(self.signature(purpose, text).as_bytes(), signature.as_bytes()).is_ok()
     }
 
     /// A value with its signature, in characters that URLs and cookies allow.
@@ -75,9 +68,7 @@ impl RuleKey {
 
     /// The value in a result of [`sign`](Self::sign); none if it was signed for another purpose, or not at all.
     pub fn read<T: DeserializeOwned>(&self, purpose: SignedFor<'_>, signed: &str) -> Option<T> {
-        let (text, _) = signed
-            .split_once('.')
-            .filter(|(text, signature)| self.verifies(purpose, text, signature))?;
+        let (text, _) = signed.split_once('.').filter(|(text, signature)| self.verifies(purpose, text, signature))?;
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()
     }
 }

@@ -46,8 +46,7 @@ pub async fn call<T: DeserializeOwned>(
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(&MAGIC).await?;
-        let mut connection =
-            SignedConnection::open(stream, password, ["request", "response"]).await?;
+        let mut connection = SignedConnection::open(stream, password, ["request", "response"]).await?;
         connection.send(request).await?;
         connection.receive().await
     };
@@ -63,11 +62,7 @@ impl SignedConnection {
         Self::open(stream, password, ["response", "request"]).await
     }
 
-    async fn open(
-        mut stream: TcpStream,
-        password: &Secret,
-        [sent, received]: [&str; 2],
-    ) -> io::Result<Self> {
+    async fn open(mut stream: TcpStream, password: &Secret, [sent, received]: [&str; 2]) -> io::Result<Self> {
         let (mut ours, mut theirs) = ([0; NONCE_BYTES], [0; NONCE_BYTES]);
         getrandom::fill(&mut ours).map_err(io::Error::other)?;
         stream.set_nodelay(true)?;
@@ -78,11 +73,7 @@ impl SignedConnection {
             let key = hmac::sign(&password, &[purpose.as_bytes(), sender, receiver].concat());
             hmac::Key::new(hmac::HMAC_SHA256, key.as_ref())
         };
-        Ok(Self {
-            stream,
-            sending: derive(sent, &ours, &theirs),
-            receiving: derive(received, &theirs, &ours),
-        })
+        Ok(Self { stream, sending: derive(sent, &ours, &theirs), receiving: derive(received, &theirs, &ours) })
     }
 
     /// Sends this side's message.
@@ -93,9 +84,7 @@ impl SignedConnection {
         let body = serde_json::to_vec(message)?;
         let length = u32::try_from(body.len()).map_err(io::Error::other)?;
         let signature = hmac::sign(&self.sending, &body);
-        self.stream
-            .write_all(&[&length.to_be_bytes(), signature.as_ref(), &body].concat())
-            .await
+        self.stream.write_all(&[&length.to_be_bytes(), signature.as_ref(), &body].concat()).await
     }
 
     /// Receives the other side's message.
@@ -106,13 +95,9 @@ impl SignedConnection {
         let length = self.stream.read_u32().await?.min(MESSAGE_MAX_BYTES);
         let (mut signature, mut body) = ([0; SIGNATURE_BYTES], Vec::new());
         self.stream.read_exact(&mut signature).await?;
-        (&mut self.stream)
-            .take(length.into())
-            .read_to_end(&mut body)
-            .await?;
-        hmac::verify(&self.receiving, &body, &signature).map_err(|_| {
-            io::Error::new(io::ErrorKind::PermissionDenied, "the signature is wrong")
-        })?;
+        (&mut self.stream).take(length.into()).read_to_end(&mut body).await?;
+        hmac::verify(&self.receiving, &body, &signature)
+            .map_err(|_| io::Error::new(io::ErrorKind::PermissionDenied, "the signature is wrong"))?;
         Ok(serde_json::from_slice(&body)?)
     }
 }
@@ -126,27 +111,15 @@ mod tests {
     /// Asks a supervisor whose password is `right`. Returns what the client and the supervisor have received.
     async fn exchange(password: &str) -> (io::Result<bool>, io::Result<SupervisorRequest>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, password) = (
-            listener.local_addr().unwrap(),
-            Secret::new(password.to_owned()),
-        );
+        let (address, password) = (listener.local_addr().unwrap(), Secret::new(password.to_owned()));
         let supervisor = async {
             let (mut stream, _) = listener.accept().await?;
             stream.read_exact(&mut [0; MAGIC.len()]).await?;
-            let mut connection =
-                SignedConnection::accept(stream, &Secret::new("right".to_owned())).await?;
+            let mut connection = SignedConnection::accept(stream, &Secret::new("right".to_owned())).await?;
             let request = connection.receive().await?;
             connection.send(&true).await.map(|()| request)
         };
-        tokio::join!(
-            call(
-                address,
-                &password,
-                &SupervisorRequest::Describe,
-                Duration::from_secs(60)
-            ),
-            supervisor
-        )
+        tokio::join!(call(address, &password, &SupervisorRequest::Describe, Duration::from_secs(60)), supervisor)
     }
 
     #[tokio::test]
@@ -154,10 +127,7 @@ mod tests {
         let (response, request) = exchange("right").await;
         let (no_response, refusal) = exchange("wrong").await;
 
-        assert_eq!(
-            (response.unwrap(), request.unwrap()),
-            (true, SupervisorRequest::Describe)
-        );
+        assert_eq!((response.unwrap(), request.unwrap()), (true, SupervisorRequest::Describe));
         assert!(no_response.is_err());
         assert_eq!(refusal.unwrap_err().kind(), io::ErrorKind::PermissionDenied);
     }

@@ -116,9 +116,7 @@ struct ActiveIdentity {
 /// Leaves out the key.
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls")
-            .field("identity", &self.identity())
-            .finish_non_exhaustive()
+        f.debug_struct("Tls").field("identity", &self.identity()).finish_non_exhaustive()
     }
 }
 
@@ -141,11 +139,7 @@ impl Tls {
         server.alpn_protocols = vec![PROTOCOL.to_vec()];
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        Ok(Self {
-            active: Arc::new(active),
-            roots,
-            server: Arc::new(server),
-        })
+        Ok(Self { active: Arc::new(active), roots, server: Arc::new(server) })
     }
 
     /// Replaces the identity with a renewed one, which new connections present.
@@ -208,16 +202,11 @@ impl ActiveIdentity {
             return Err(TlsError::OtherIdentity);
         }
         roots.check_signed(&certificate, read.valid_from)?;
-        let key = provider()
-            .key_provider
-            .load_private_key(key)
-            .map_err(TlsError::Configuration)?;
+        let key = provider().key_provider.load_private_key(key).map_err(TlsError::Configuration)?;
         // Include the authority's certificate, because a machine that joins checks its fingerprint.
         let certified = CertifiedKey::new(vec![certificate, roots.certificate.clone()], key);
         certified.keys_match().map_err(TlsError::Configuration)?;
-        let signed = Timestamp(0)
-            .after(Span::seconds(read.valid_from.as_secs()))
-            .after(BACKDATED);
+        let signed = Timestamp(0).after(Span::seconds(read.valid_from.as_secs())).after(BACKDATED);
         let lifetime = read.expires.since(signed);
         Ok(Self {
             identity: Arc::new(identity),
@@ -319,9 +308,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 /// The time of this machine's clock, against which certificates are checked.
 pub fn wall_clock() -> Timestamp {
-    let elapsed = std::time::SystemTime::now()
-        .duration_since(std::time::SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
+    let elapsed = std::time::SystemTime::now().duration_since(std::time::SystemTime::UNIX_EPOCH).unwrap_or_default();
     Timestamp(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
 }
 

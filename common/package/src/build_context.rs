@@ -59,10 +59,7 @@ impl BuildContext {
             return Vec::new();
         }
         // `src/*` names only `src`, so that it does not bring in `src/.env`.
-        while ["*", "**", "*.*", ".*"]
-            .iter()
-            .any(|all| pattern.ends_with(all))
-        {
+        while ["*", "**", "*.*", ".*"].iter().any(|all| pattern.ends_with(all)) {
             pattern.pop();
         }
         let mut paths = vec![self.directory.clone()];
@@ -70,9 +67,7 @@ impl BuildContext {
             for parent in std::mem::take(&mut paths) {
                 let glob = rules(&parent, &format!("/{}", name.display()));
                 let entries = self.source.join(&parent).read_dir().into_iter().flatten();
-                let children = entries
-                    .flatten()
-                    .map(|entry| parent.join(entry.file_name()));
+                let children = entries.flatten().map(|entry| parent.join(entry.file_name()));
                 paths.extend(children.filter(|path| glob.verdict(path, false) == Verdict::Ignored));
             }
         }
@@ -107,11 +102,7 @@ fn to_gitignore(dockerignore: &str) -> String {
         let (sign, pattern) = line.split_at(usize::from(line.starts_with('!')));
         let pattern = clean(pattern.trim());
         let mut paths = pattern.ancestors().filter(|path| path.parent().is_some());
-        lines.extend(
-            paths
-                .next()
-                .map(|path| format!("{sign}/{0}\n{sign}/{0}/**", path.display())),
-        );
+        lines.extend(paths.next().map(|path| format!("{sign}/{0}\n{sign}/{0}/**", path.display())));
         if sign == "!" {
             lines.extend(paths.map(|parent| format!("!/{}/", parent.display())));
         }
@@ -126,14 +117,7 @@ mod tests {
     use super::*;
     use crate::{Contents, Exemptions};
 
-    const IGNORED: [&str; 6] = [
-        ".env",
-        "dist/.env",
-        "dist/page",
-        "src/.env",
-        "target/a.jar",
-        "target/b.txt",
-    ];
+    const IGNORED: [&str; 6] = [".env", "dist/.env", "dist/page", "src/.env", "target/a.jar", "target/b.txt"];
 
     /// A source with these files, and with the ignored files in `web`.
     fn source(files: &[(&str, &str)]) -> tempfile::TempDir {
@@ -144,27 +128,18 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        fs::write(
-            source.path().join(".gitignore"),
-            ".env\ndist\ntarget/\n*ocker*",
-        )
-        .unwrap();
+        fs::write(source.path().join(".gitignore"), ".env\ndist\ntarget/\n*ocker*").unwrap();
         source
     }
 
     fn list(source: &Path, pattern: &str) -> Contents {
         let context = BuildContext::read(source, "./web", "web/Dockerfile", &[pattern.to_owned()]);
-        let exemptions = Exemptions {
-            named: context.named,
-            ..Exemptions::default()
-        };
+        let exemptions = Exemptions { named: context.named, ..Exemptions::default() };
         Contents::from_project(source, &exemptions).unwrap()
     }
 
     fn packed(contents: &Contents) -> String {
-        let paths = IGNORED
-            .into_iter()
-            .filter(|path| contents.has(&Path::new("web").join(path)));
+        let paths = IGNORED.into_iter().filter(|path| contents.has(&Path::new("web").join(path)));
         Vec::from_iter(paths).join(" ")
     }
 
@@ -208,19 +183,13 @@ mod tests {
         let contents = list(source.path(), "dist");
 
         assert_eq!(packed(&contents), "dist/page");
-        assert_eq!(
-            contents.hidden_by_gitignore(),
-            [PathBuf::from("web/target")]
-        );
+        assert_eq!(contents.hidden_by_gitignore(), [PathBuf::from("web/target")]);
     }
 
     /// D8
     #[test]
     fn ignored_dockerfile_and_dockerignore_are_packed_and_apply() {
-        let source = source(&[
-            ("Dockerfile", ""),
-            (".dockerignore", "*\n\n!./target/*.jar\n"),
-        ]);
+        let source = source(&[("Dockerfile", ""), (".dockerignore", "*\n\n!./target/*.jar\n")]);
 
         let contents = list(source.path(), ".env");
 

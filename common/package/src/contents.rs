@@ -26,7 +26,8 @@ pub const EXCLUDED_NAMES: &[&str] = &[".git", ".hg", ".svn", ".paasmaker"];
 pub const PMIGNORE: &str = ".pmignore";
 
 /// The first line of the files that `pm env pull` writes. They are left out of sources, whatever their names.
-pub const PULLED_HEADER: &str = "# Written by `pm env pull`, which replaces it. It contains secrets: do not commit or deploy it.\n";
+pub const PULLED_HEADER: &str =
+    "# Written by `pm env pull`, which replaces it. It contains secrets: do not commit or deploy it.\n";
 
 /// Lists what git ignores.
 pub(super) const GITIGNORE: &str = ".gitignore";
@@ -87,18 +88,9 @@ pub(super) struct Entry {
 /// The type of an entry.
 #[derive(Debug)]
 pub(super) enum EntryKind {
-    Directory {
-        mode: u32,
-        modified: i64,
-        entries: Vec<Entry>,
-    },
-    File {
-        size: u64,
-    },
-    Link {
-        modified: i64,
-        target: CString,
-    },
+    Directory { mode: u32, modified: i64, entries: Vec<Entry> },
+    File { size: u64 },
+    Link { modified: i64, target: CString },
 }
 
 /// The CRC-32 of the names and contents of a directory's entries.
@@ -126,12 +118,7 @@ impl Contents {
     /// # Errors
     /// Names what is unreadable, or exceeds the limits of a package.
     pub fn from_source(directory: &Path) -> Result<Self, PackError> {
-        Self::read(
-            directory,
-            Origin::Source,
-            &[PMIGNORE],
-            &Exemptions::default(),
-        )
+        Self::read(directory, Origin::Source, &[PMIGNORE], &Exemptions::default())
     }
 
     /// Does the same for a project without a manifest, but also without what `.gitignore` lists. That does
@@ -140,12 +127,7 @@ impl Contents {
     /// # Errors
     /// The same as [`from_source`](Self::from_source).
     pub fn from_project(directory: &Path, exemptions: &Exemptions) -> Result<Self, PackError> {
-        Self::read(
-            directory,
-            Origin::Source,
-            &[GITIGNORE, PMIGNORE],
-            exemptions,
-        )
+        Self::read(directory, Origin::Source, &[GITIGNORE, PMIGNORE], exemptions)
     }
 
     /// Lists the result of a build, without [`EXCLUDED_NAMES`].
@@ -160,11 +142,7 @@ impl Contents {
     pub fn has(&self, path: &Path) -> bool {
         let mut entries = &self.entries;
         for name in path.iter().filter(|name| *name != ".") {
-            match entries
-                .iter()
-                .find(|entry| entry.name == name)
-                .map(|entry| &entry.kind)
-            {
+            match entries.iter().find(|entry| entry.name == name).map(|entry| &entry.kind) {
                 Some(EntryKind::Directory { entries: inner, .. }) => entries = inner,
                 found => return found.is_some(),
             }
@@ -180,11 +158,7 @@ impl Contents {
     pub fn fingerprints(&self, directory: &Path, most: usize) -> io::Result<BTreeMap<String, u32>> {
         let mut entries = &self.entries[..];
         for name in directory.iter().filter(|name| *name != ".") {
-            entries = match entries
-                .iter()
-                .find(|entry| entry.name == name)
-                .map(|entry| &entry.kind)
-            {
+            entries = match entries.iter().find(|entry| entry.name == name).map(|entry| &entry.kind) {
                 Some(EntryKind::Directory { entries: inner, .. }) => inner,
                 Some(_) | None => &[],
             };
@@ -237,15 +211,11 @@ impl Contents {
             skipped: Vec::new(),
             entry_counts: BTreeMap::new(),
         };
-        let root = open_directory(CWD, directory, OFlags::empty())
-            .map_err(|errno| walk.read_error(Path::new(""), errno))?;
+        let root =
+            open_directory(CWD, directory, OFlags::empty()).map_err(|errno| walk.read_error(Path::new(""), errno))?;
         let entries = walk.list(&root, Path::new(""))?;
         if walk.bytes > limits.total_bytes {
-            return Err(PackError::TooLarge {
-                bytes: walk.bytes,
-                limit: limits.total_bytes,
-                largest: walk.largest,
-            });
+            return Err(PackError::TooLarge { bytes: walk.bytes, limit: limits.total_bytes, largest: walk.largest });
         }
         Ok(Self {
             directory: directory.to_owned(),
@@ -296,10 +266,7 @@ impl Walk<'_> {
         // `dist/*` ignores a directory just as `dist` does.
         self.is_in_named |= relative.parent().is_some()
             && self.exemptions.named.contains(relative)
-            && self
-                .rules
-                .verdict(&self.directory.join(relative).join("any entry"), false)
-                == Verdict::Ignored;
+            && self.rules.verdict(&self.directory.join(relative).join("any entry"), false) == Verdict::Ignored;
         let mut entries = Vec::new();
         for name in names {
             entries.extend(self.entry(directory, relative.join(&name), name)?);
@@ -310,12 +277,7 @@ impl Walk<'_> {
     }
 
     /// Reads the entry with this name; `None` if it does not go into the package.
-    fn entry(
-        &mut self,
-        parent: &OwnedFd,
-        relative: PathBuf,
-        name: OsString,
-    ) -> Result<Option<Entry>, PackError> {
+    fn entry(&mut self, parent: &OwnedFd, relative: PathBuf, name: OsString) -> Result<Option<Entry>, PackError> {
         if EXCLUDED_NAMES.iter().any(|excluded| name == **excluded) {
             return Ok(None);
         }
@@ -334,8 +296,7 @@ impl Walk<'_> {
         let is_directory = file_type == FileType::Directory;
         let verdict = self.rules.verdict(&path, is_directory);
         let is_ignored = verdict == Verdict::Ignored || self.is_in_ignored;
-        let is_named =
-            self.is_in_named || (is_ignored && self.exemptions.named.contains(&relative));
+        let is_named = self.is_in_named || (is_ignored && self.exemptions.named.contains(&relative));
         if is_ignored && relative != Path::new(MANIFEST) {
             if self.own_rules.verdict(&path, is_directory) == Verdict::Ignored {
                 return Ok(None);
@@ -367,11 +328,7 @@ impl Walk<'_> {
         let Some(kind) = kind else {
             return Ok(self.skip(relative, Reason::Vanished));
         };
-        Ok(Some(Entry {
-            name,
-            kind,
-            is_included: is_named || verdict == Verdict::Wanted,
-        }))
+        Ok(Some(Entry { name, kind, is_included: is_named || verdict == Verdict::Wanted }))
     }
 
     /// True if `.gitignore` does not apply to a path, or to something below it.
@@ -420,10 +377,7 @@ impl Walk<'_> {
             Origin::Build => target,
         };
         self.count(relative, 0, target.as_bytes().len())?;
-        Ok(Some(EntryKind::Link {
-            modified: found.st_mtime,
-            target,
-        }))
+        Ok(Some(EntryKind::Link { modified: found.st_mtime, target }))
     }
 
     fn file(&mut self, relative: &Path, found: &Stat) -> Result<EntryKind, PackError> {
@@ -445,18 +399,12 @@ impl Walk<'_> {
         let path = || self.directory.join(relative);
         if relative.components().count() > self.limits.depth {
             let limit = self.limits.depth;
-            return Err(PackError::TooDeep {
-                path: path(),
-                limit,
-            });
+            return Err(PackError::TooDeep { path: path(), limit });
         }
         let length = relative.as_os_str().len();
         if length.max(target) > self.limits.path_bytes {
             let limit = self.limits.path_bytes;
-            return Err(PackError::PathTooLong {
-                path: path(),
-                limit,
-            });
+            return Err(PackError::PathTooLong { path: path(), limit });
         }
         self.count += 1;
         let top_level = relative.parent().and_then(|parent| parent.iter().next());
@@ -464,22 +412,15 @@ impl Walk<'_> {
         *self.entry_counts.entry(top_level).or_default() += 1;
         if self.count > self.limits.entries {
             let fullest = self.entry_counts.iter().max_by_key(|(_, count)| **count);
-            let fullest =
-                fullest.map_or_else(PathBuf::new, |(top_level, _)| PathBuf::from(top_level));
-            return Err(PackError::TooMany {
-                limit: self.limits.entries,
-                fullest: self.directory.join(fullest),
-            });
+            let fullest = fullest.map_or_else(PathBuf::new, |(top_level, _)| PathBuf::from(top_level));
+            return Err(PackError::TooMany { limit: self.limits.entries, fullest: self.directory.join(fullest) });
         }
         let long: u64 = [length, target]
             .into_iter()
             .filter(|length| *length >= SHORT_PATH_BYTES)
             .map(|length| BLOCK_BYTES + padded(length as u64 + 1))
             .sum();
-        self.bytes = self
-            .bytes
-            .saturating_add(BLOCK_BYTES + long)
-            .saturating_add(padded(size));
+        self.bytes = self.bytes.saturating_add(BLOCK_BYTES + long).saturating_add(padded(size));
         Ok(())
     }
 
@@ -491,19 +432,12 @@ impl Walk<'_> {
             Ok(metadata) if !metadata.is_file() => return Ok(()),
             _ => fs::read(&path),
         };
-        let content = content.map_err(|source| PackError::Read {
-            path: path.clone(),
-            source,
-        })?;
+        let content = content.map_err(|source| PackError::Read { path: path.clone(), source })?;
         let mut added = self.rules.add(&directory, &content);
         if file == PMIGNORE {
             added = added.and_then(|()| self.own_rules.add(&directory, &content));
         }
-        added.map_err(|fault| PackError::Pattern {
-            path,
-            line: fault.line,
-            reason: fault.reason,
-        })
+        added.map_err(|fault| PackError::Pattern { path, line: fault.line, reason: fault.reason })
     }
 
     fn skip<Kept>(&mut self, path: PathBuf, reason: Reason) -> Option<Kept> {
@@ -546,10 +480,7 @@ fn names(directory: &OwnedFd) -> Result<Vec<OsString>, Errno> {
 
 /// True if an entry was deleted or replaced after it was listed.
 pub(super) fn is_gone(errno: Errno) -> bool {
-    matches!(
-        errno,
-        Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO
-    )
+    matches!(errno, Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO)
 }
 
 pub(super) fn open_directory(
@@ -583,11 +514,7 @@ mod tests {
     fn pulled_secrets_are_left_out_with_a_notice() {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join(".env"), "A=1\n").unwrap();
-        fs::write(
-            directory.path().join("live"),
-            format!("{PULLED_HEADER}A=2\n"),
-        )
-        .unwrap();
+        fs::write(directory.path().join("live"), format!("{PULLED_HEADER}A=2\n")).unwrap();
 
         let contents = Contents::from_source(directory.path()).unwrap();
 

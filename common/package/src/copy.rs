@@ -32,12 +32,7 @@ pub fn time_of_deployment(subject: &Subject) -> SystemTime {
 /// # Errors
 /// If something is unreadable or unwritable, or is not a file, directory or symbolic link. The caller must remove what
 /// was copied so far.
-pub fn copy_tree(
-    from: &Path,
-    to: &Path,
-    deployed: SystemTime,
-    owner: Option<u32>,
-) -> io::Result<()> {
+pub fn copy_tree(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
@@ -53,10 +48,7 @@ pub fn copy_tree(
         } else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                format!(
-                    "{} is not a file, directory or link",
-                    entry.path().display()
-                ),
+                format!("{} is not a file, directory or link", entry.path().display()),
             ));
         }
     }
@@ -70,17 +62,10 @@ pub fn copy_tree(
 
 fn copy_file(from: &Path, to: &Path, deployed: SystemTime, owner: Option<u32>) -> io::Result<()> {
     let no_follow = i32::try_from(OFlags::NOFOLLOW.bits()).map_err(io::Error::other)?;
-    let mut source = OpenOptions::new()
-        .read(true)
-        .custom_flags(no_follow)
-        .open(from)?;
+    let mut source = OpenOptions::new().read(true).custom_flags(no_follow).open(from)?;
     let metadata = source.metadata()?;
     let mode = metadata.permissions().mode();
-    let mut target = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(to)?;
+    let mut target = OpenOptions::new().write(true).create_new(true).mode(mode).open(to)?;
     if rustix::fs::ioctl_ficlone(&target, &source).is_err() {
         // Uses copy_file_range, or plain reads if the kernel does not support it.
         io::copy(&mut source, &mut target)?;

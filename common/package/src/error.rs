@@ -112,8 +112,6 @@ pub struct LargeFile {
 }
 
 fn names(files: &[LargeFile]) -> String {
-    let names = files
-        .iter()
-        .map(|file| format!("{} ({})", file.path.display(), ByteSize(file.bytes)));
+    let names = files.iter().map(|file| format!("{} ({})", file.path.display(), ByteSize(file.bytes)));
     names.collect::<Vec<_>>().join(", ")
 }

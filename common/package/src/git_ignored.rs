@@ -51,15 +51,9 @@ fn find(directory: &Path, entries: &[Entry]) -> Vec<GitIgnored> {
         // Git ignores the whole directory, so the user deployed it on purpose.
         return Vec::new();
     };
-    let mut search = Search {
-        top: &top,
-        rules,
-        found: Vec::new(),
-    };
+    let mut search = Search { top: &top, rules, found: Vec::new() };
     search.directory(entries, Path::new(""), false);
-    search
-        .found
-        .sort_by_key(|found| std::cmp::Reverse(found.bytes));
+    search.found.sort_by_key(|found| std::cmp::Reverse(found.bytes));
     search.found
 }
 
@@ -70,10 +64,7 @@ fn ancestor_rules(top: &Path) -> Option<Rules> {
     let Some(repository) = top.ancestors().find(is_repository) else {
         return Some(rules);
     };
-    let mut ancestors: Vec<&Path> = top
-        .ancestors()
-        .take_while(|directory| *directory != repository)
-        .collect();
+    let mut ancestors: Vec<&Path> = top.ancestors().take_while(|directory| *directory != repository).collect();
     ancestors.reverse();
     let mut parent = repository;
     for directory in ancestors {
@@ -118,21 +109,12 @@ impl Search<'_> {
 
     fn entry(&mut self, entry: &Entry, relative: &Path, is_ignored: bool) -> Totals {
         let is_directory = matches!(entry.kind, EntryKind::Directory { .. });
-        let is_ignored = is_ignored
-            || self.rules.verdict(&self.top.join(relative), is_directory) == Verdict::Ignored;
+        let is_ignored = is_ignored || self.rules.verdict(&self.top.join(relative), is_directory) == Verdict::Ignored;
         let known = self.found.len();
         let mut sum = match &entry.kind {
             EntryKind::Directory { entries, .. } => self.directory(entries, relative, is_ignored),
-            EntryKind::File { size } => Totals {
-                files: 1,
-                bytes: *size,
-                is_tracked: !is_ignored,
-            },
-            EntryKind::Link { .. } => Totals {
-                files: 1,
-                bytes: 0,
-                is_tracked: !is_ignored,
-            },
+            EntryKind::File { size } => Totals { files: 1, bytes: *size, is_tracked: !is_ignored },
+            EntryKind::Link { .. } => Totals { files: 1, bytes: 0, is_tracked: !is_ignored },
         };
         // `.pmignore` explicitly includes it.
         sum.is_tracked |= entry.is_included;

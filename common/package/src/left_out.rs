@@ -37,11 +37,7 @@ impl SkippedFile {
         if all.is_empty() {
             return None;
         }
-        let named: Vec<String> = all
-            .iter()
-            .take(LISTED_MAX)
-            .map(ToString::to_string)
-            .collect();
+        let named: Vec<String> = all.iter().take(LISTED_MAX).map(ToString::to_string).collect();
         let more = match all.len().saturating_sub(LISTED_MAX) {
             0 => String::new(),
             more => format!(" and {more} more"),

@@ -39,30 +39,18 @@ const DEPTH: usize = 128;
 
 impl Default for Limits {
     fn default() -> Self {
-        Self {
-            entries: ENTRIES,
-            total_bytes: TOTAL_BYTES,
-            path_bytes: PATH_BYTES,
-            depth: DEPTH,
-        }
+        Self { entries: ENTRIES, total_bytes: TOTAL_BYTES, path_bytes: PATH_BYTES, depth: DEPTH }
     }
 }
 
 impl Limits {
     /// The limits for a user's directory.
     pub(crate) fn source() -> Self {
-        Self {
-            total_bytes: SOURCE_BYTES,
-            ..Self::default()
-        }
+        Self { total_bytes: SOURCE_BYTES, ..Self::default() }
     }
 
     /// The limits for all layers of an image together.
     pub fn image() -> Self {
-        Self {
-            entries: IMAGE_ENTRIES,
-            total_bytes: IMAGE_BYTES,
-            ..Self::default()
-        }
+        Self { entries: IMAGE_ENTRIES, total_bytes: IMAGE_BYTES, ..Self::default() }
     }
 }

@@ -13,21 +13,15 @@ const APPLE_DOUBLE: [u8; 4] = [0x00, 0x05, 0x16, 0x07];
 
 /// True for a file that macOS writes without being asked.
 pub(super) fn is_metadata(name: &OsStr, first_bytes: impl FnOnce() -> Option<[u8; 4]>) -> bool {
-    name == ".DS_Store"
-        || name.as_encoded_bytes().starts_with(b"._") && first_bytes() == Some(APPLE_DOUBLE)
+    name == ".DS_Store" || name.as_encoded_bytes().starts_with(b"._") && first_bytes() == Some(APPLE_DOUBLE)
 }
 
 /// Composes the accents in the names of a directory, as git does on a Mac.
 pub(super) fn compose_all(names: &mut [OsString], inode: impl Fn(&str) -> Option<u64>) {
     for index in 0..names.len() {
-        let name = names[index]
-            .to_str()
-            .and_then(|name| composed(name, &inode));
+        let name = names[index].to_str().and_then(|name| composed(name, &inode));
         // A name that is listed too is a hard link.
-        if let Some(name) = name
-            .map(OsString::from)
-            .filter(|name| !names.contains(name))
-        {
+        if let Some(name) = name.map(OsString::from).filter(|name| !names.contains(name)) {
             names[index] = name;
         }
     }
@@ -37,8 +31,7 @@ pub(super) fn compose_all(names: &mut [OsString], inode: impl Fn(&str) -> Option
 pub(super) fn compose_target(parent: &OwnedFd, target: CString) -> CString {
     let path = target.to_str().ok();
     let path = path.and_then(|path| composed(path, |path| inode(parent, path)));
-    path.and_then(|path| CString::new(path).ok())
-        .unwrap_or(target)
+    path.and_then(|path| CString::new(path).ok()).unwrap_or(target)
 }
 
 /// The spelling with composed accents, if it differs and names the same file. On Linux it names another file, so an
@@ -88,14 +81,8 @@ mod tests {
 
         let clean = digest_of(&[page]);
 
-        assert_eq!(
-            digest_of(&[page, (".DS_Store", "view"), ("._index.html", ATTRIBUTES)]),
-            clean
-        );
-        assert_ne!(
-            digest_of(&[page, ("._notes", "the user's own file")]),
-            clean
-        );
+        assert_eq!(digest_of(&[page, (".DS_Store", "view"), ("._index.html", ATTRIBUTES)]), clean);
+        assert_ne!(digest_of(&[page, ("._notes", "the user's own file")]), clean);
     }
 
     #[test]

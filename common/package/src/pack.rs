@@ -18,9 +18,7 @@ use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
 use tar::{Builder, EntryType, Header};
 
-use super::contents::{
-    BLOCK_BYTES, Contents, Entry, EntryKind, Origin, is_gone, open_directory, padded, read_error,
-};
+use super::contents::{BLOCK_BYTES, Contents, Entry, EntryKind, Origin, is_gone, open_directory, padded, read_error};
 use super::error::PackError;
 use super::left_out::{Reason, SkippedFile};
 
@@ -98,16 +96,8 @@ impl Contents {
         result
     }
 
-    fn attempt(
-        &self,
-        out: &Path,
-        skipped: &BTreeSet<PathBuf>,
-        progress: &dyn Fn(u64),
-    ) -> Result<Packed, Stop> {
-        let write_error = |source| PackError::Write {
-            path: out.to_owned(),
-            source,
-        };
+    fn attempt(&self, out: &Path, skipped: &BTreeSet<PathBuf>, progress: &dyn Fn(u64)) -> Result<Packed, Stop> {
+        let write_error = |source| PackError::Write { path: out.to_owned(), source };
         let counted = CountedFile {
             file: File::create(out).map_err(write_error)?,
             hasher: Hasher::default(),
@@ -129,18 +119,9 @@ impl Contents {
             .map_err(|errno| packer.read_error(Path::new(""), errno.into()))?;
         packer.add_all(&root, Path::new(""), &self.entries)?;
         let left_out = std::mem::take(&mut packer.left_out);
-        let finished = packer
-            .builder
-            .into_inner()
-            .and_then(Frames::finish)
-            .map_err(|source| self.write_error(out, source))?;
-        Ok(Packed {
-            reference: PackageReference {
-                digest: finished.hasher.finish(),
-                size: finished.size,
-            },
-            left_out,
-        })
+        let finished =
+            packer.builder.into_inner().and_then(Frames::finish).map_err(|source| self.write_error(out, source))?;
+        Ok(Packed { reference: PackageReference { digest: finished.hasher.finish(), size: finished.size }, left_out })
     }
 
     const fn compressed_limit(&self) -> u64 {
@@ -152,15 +133,9 @@ impl Contents {
 
     fn write_error(&self, out: &Path, source: io::Error) -> PackError {
         if source.get_ref().is_some_and(|inner| inner.is::<TooLarge>()) {
-            return PackError::PackageTooLarge {
-                limit: self.compressed_limit(),
-                largest: self.largest.clone(),
-            };
+            return PackError::PackageTooLarge { limit: self.compressed_limit(), largest: self.largest.clone() };
         }
-        PackError::Write {
-            path: out.to_owned(),
-            source,
-        }
+        PackError::Write { path: out.to_owned(), source }
     }
 }
 
@@ -203,11 +178,7 @@ struct Frames {
 
 impl Frames {
     fn new(file: CountedFile) -> io::Result<Self> {
-        Ok(Self {
-            file,
-            compressor: zstd::bulk::Compressor::new(COMPRESSION_LEVEL)?,
-            buffer: Vec::new(),
-        })
+        Ok(Self { file, compressor: zstd::bulk::Compressor::new(COMPRESSION_LEVEL)?, buffer: Vec::new() })
     }
 
     /// Starts a new frame before a file, if the current one is large enough and this file may start one.
@@ -261,31 +232,21 @@ struct Packer<'a> {
 }
 
 impl Packer<'_> {
-    fn add_all(
-        &mut self,
-        parent: &OwnedFd,
-        relative: &Path,
-        entries: &[Entry],
-    ) -> Result<(), Stop> {
+    fn add_all(&mut self, parent: &OwnedFd, relative: &Path, entries: &[Entry]) -> Result<(), Stop> {
         for entry in entries {
             let path = relative.join(&entry.name);
-            self.builder
-                .get_mut()
-                .begin_at(&path)
-                .map_err(|source| self.contents.write_error(self.out, source))?;
+            self.builder.get_mut().begin_at(&path).map_err(|source| self.contents.write_error(self.out, source))?;
             match &entry.kind {
-                EntryKind::Directory {
-                    mode,
-                    modified,
-                    entries,
-                } => match open_directory(parent, &entry.name, OFlags::NOFOLLOW) {
-                    Ok(directory) => {
-                        let mut header = self.header(EntryType::Directory, *mode, *modified, 0);
-                        self.append(&mut header, &path, &[])?;
-                        self.add_all(&directory, &path, entries)?;
+                EntryKind::Directory { mode, modified, entries } => {
+                    match open_directory(parent, &entry.name, OFlags::NOFOLLOW) {
+                        Ok(directory) => {
+                            let mut header = self.header(EntryType::Directory, *mode, *modified, 0);
+                            self.append(&mut header, &path, &[])?;
+                            self.add_all(&directory, &path, entries)?;
+                        }
+                        Err(errno) => self.on_open_error(path, errno)?,
                     }
-                    Err(errno) => self.on_open_error(path, errno)?,
-                },
+                }
                 EntryKind::Link { modified, target } => self.add_link(&path, *modified, target)?,
                 EntryKind::File { .. } => self.add_file(parent, &entry.name, path)?,
             }
@@ -316,9 +277,7 @@ impl Packer<'_> {
             Ok(file) => File::from(file),
             Err(errno) => return Ok(self.on_open_error(path, errno)?),
         };
-        let metadata = file
-            .metadata()
-            .map_err(|source| self.read_error(&path, source))?;
+        let metadata = file.metadata().map_err(|source| self.read_error(&path, source))?;
         if !metadata.is_file() {
             self.skip(path, Reason::Vanished);
             return Ok(());
@@ -330,28 +289,15 @@ impl Packer<'_> {
         }
         let mut content = std::mem::take(&mut self.buffer);
         content.clear();
-        file.take(metadata.len())
-            .read_to_end(&mut content)
-            .map_err(|source| self.read_error(&path, source))?;
+        file.take(metadata.len()).read_to_end(&mut content).map_err(|source| self.read_error(&path, source))?;
         header.set_size(content.len() as u64);
         self.append(&mut header, &path, &content)?;
         self.buffer = content;
         Ok(())
     }
 
-    fn add_large_file(
-        &mut self,
-        file: File,
-        header: &mut Header,
-        path: PathBuf,
-        size: u64,
-    ) -> Result<(), Stop> {
-        let mut content = Content {
-            file: file.take(size),
-            failure: None,
-            progress: self.progress,
-            done: self.done,
-        };
+    fn add_large_file(&mut self, file: File, header: &mut Header, path: PathBuf, size: u64) -> Result<(), Stop> {
+        let mut content = Content { file: file.take(size), failure: None, progress: self.progress, done: self.done };
         let appended = self.builder.append_data(header, &path, &mut content);
         if let Some(source) = content.failure {
             return Err(self.read_error(&path, source).into());
@@ -364,12 +310,7 @@ impl Packer<'_> {
         Ok(())
     }
 
-    fn append(
-        &mut self,
-        header: &mut Header,
-        path: &Path,
-        content: &[u8],
-    ) -> Result<(), PackError> {
+    fn append(&mut self, header: &mut Header, path: &Path, content: &[u8]) -> Result<(), PackError> {
         self.builder
             .append_data(header, path, content)
             .map_err(|source| self.contents.write_error(self.out, source))?;

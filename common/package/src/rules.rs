@@ -53,22 +53,13 @@ impl Rules {
             } else {
                 continue;
             };
-            first.get_or_insert(Fault {
-                line: index + 1,
-                reason,
-            });
+            first.get_or_insert(Fault { line: index + 1, reason });
         }
         let patterns = builder.build().unwrap_or_else(|_| {
-            first.get_or_insert(Fault {
-                line: 1,
-                reason: "starts a file with too many patterns",
-            });
+            first.get_or_insert(Fault { line: 1, reason: "starts a file with too many patterns" });
             Gitignore::empty()
         });
-        self.files.push(File {
-            directory: directory.to_owned(),
-            patterns,
-        });
+        self.files.push(File { directory: directory.to_owned(), patterns });
         first.map_or(Ok(()), Err)
     }
 
@@ -104,9 +95,7 @@ fn text(content: &[u8]) -> String {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, _) = bytes.as_chunks::<2>();
         let units = pairs.iter().copied().map(unit);
-        char::decode_utf16(units)
-            .map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER))
-            .collect()
+        char::decode_utf16(units).map(|character| character.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
     };
     match content {
         // PowerShell's `>` writes UTF-16.
@@ -139,10 +128,7 @@ mod tests {
         let mut rules = Rules::default();
         rules.add(Path::new("/top"), content).unwrap();
         let is_directory = path.ends_with('/');
-        rules.verdict(
-            Path::new("/top").join(path.trim_end_matches('/')).as_path(),
-            is_directory,
-        )
+        rules.verdict(Path::new("/top").join(path.trim_end_matches('/')).as_path(), is_directory)
     }
 
     /// The expectations are the output of `git check-ignore --no-index`.
@@ -172,37 +158,22 @@ mod tests {
             ("a?c", "abc", Ignored),
             ("a*c", "a/c", Silent),
         ] {
-            assert_eq!(
-                verdict(content.as_bytes(), path),
-                expected,
-                "{content:?} and {path:?}"
-            );
+            assert_eq!(verdict(content.as_bytes(), path), expected, "{content:?} and {path:?}");
         }
     }
 
     #[test]
     fn ignore_files_are_read_whichever_editor_saved_them() {
-        let utf16: Vec<u8> = "\u{feff}größe/\r\n"
-            .encode_utf16()
-            .flat_map(u16::to_le_bytes)
-            .collect();
-        for content in [
-            "größe/\r\nother\r\n".as_bytes(),
-            "\u{feff}größe/\n".as_bytes(),
-            "größe/  ".as_bytes(),
-            &utf16,
-        ] {
+        let utf16: Vec<u8> = "\u{feff}größe/\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for content in ["größe/\r\nother\r\n".as_bytes(), "\u{feff}größe/\n".as_bytes(), "größe/  ".as_bytes(), &utf16]
+        {
             assert_eq!(verdict(content, "größe/"), Verdict::Ignored, "{content:?}");
         }
     }
 
     #[test]
     fn invalid_pattern_is_reported_and_the_others_still_apply() {
-        for (content, line) in [
-            (&b"a\n[z-a]\n"[..], 2),
-            (b"a\n\ndist\\\n", 3),
-            (b"a\ngr\xf6\xdfe\n", 2),
-        ] {
+        for (content, line) in [(&b"a\n[z-a]\n"[..], 2), (b"a\n\ndist\\\n", 3), (b"a\ngr\xf6\xdfe\n", 2)] {
             let mut rules = Rules::default();
             let fault = rules.add(Path::new("/top"), content).unwrap_err();
             assert_eq!(fault.line, line);
@@ -217,18 +188,9 @@ mod tests {
         let depth = rules.depth();
         rules.add(Path::new("/top/a"), b"!*.log\n/b").unwrap();
 
-        assert_eq!(
-            rules.verdict(Path::new("/top/a/x.log"), false),
-            Verdict::Wanted
-        );
-        assert_eq!(
-            rules.verdict(Path::new("/top/a/b"), false),
-            Verdict::Ignored
-        );
+        assert_eq!(rules.verdict(Path::new("/top/a/x.log"), false), Verdict::Wanted);
+        assert_eq!(rules.verdict(Path::new("/top/a/b"), false), Verdict::Ignored);
         rules.leave(depth);
-        assert_eq!(
-            rules.verdict(Path::new("/top/c/x.log"), false),
-            Verdict::Ignored
-        );
+        assert_eq!(rules.verdict(Path::new("/top/c/x.log"), false), Verdict::Ignored);
     }
 }

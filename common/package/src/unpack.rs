@@ -96,13 +96,7 @@ impl UnpackError {
     fn refused(path: &[u8], reason: &'static str) -> Self {
         /// Long enough to find the entry, but a hostile name is not repeated in full.
         const EXCERPT_CHARACTERS: usize = 200;
-        Self::Refused {
-            path: String::from_utf8_lossy(path)
-                .chars()
-                .take(EXCERPT_CHARACTERS)
-                .collect(),
-            reason,
-        }
+        Self::Refused { path: String::from_utf8_lossy(path).chars().take(EXCERPT_CHARACTERS).collect(), reason }
     }
 
     fn write(path: PathBuf, source: io::Error) -> Self {
@@ -122,13 +116,8 @@ impl UnpackError {
 ///
 /// # Errors
 /// Says what was refused or failed. `destination` is then removed, unless it existed before.
-pub fn unpack(
-    package: impl Read,
-    destination: &Path,
-    limits: &Limits,
-) -> Result<Summary, UnpackError> {
-    fs::create_dir(destination)
-        .map_err(|source| UnpackError::write(destination.to_owned(), source))?;
+pub fn unpack(package: impl Read, destination: &Path, limits: &Limits) -> Result<Summary, UnpackError> {
+    fs::create_dir(destination).map_err(|source| UnpackError::write(destination.to_owned(), source))?;
     let result = unpack_into(package, destination, limits);
     if result.is_err() {
         // An error here is ignored, because the first one matters. The directory has a temporary name anyway.
@@ -137,11 +126,7 @@ pub fn unpack(
     result
 }
 
-fn unpack_into(
-    package: impl Read,
-    destination: &Path,
-    limits: &Limits,
-) -> Result<Summary, UnpackError> {
+fn unpack_into(package: impl Read, destination: &Path, limits: &Limits) -> Result<Summary, UnpackError> {
     let stream = stream::open(package, limits)?;
     let mut archive = Archive::new(stream, limits);
     let mut layout = Layout::new(destination, limits)?;
@@ -152,8 +137,7 @@ fn unpack_into(
                 let file = layout.add_file(&entry.path, entry.metadata, *size)?;
                 let path = layout.disk_path(&entry.path);
                 archive.copy_content(*size, &file, &path)?;
-                file.set_modified(entry.metadata.modified())
-                    .map_err(|source| UnpackError::write(path, source))?;
+                file.set_modified(entry.metadata.modified()).map_err(|source| UnpackError::write(path, source))?;
             }
             EntryKind::SymbolicLink { target } => layout.add_symbolic_link(&entry.path, target)?,
             EntryKind::HardLink { target } => layout.add_hard_link(&entry.path, target)?,

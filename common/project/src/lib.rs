@@ -9,11 +9,7 @@
 //! silently: users see what decided, and what is not carried over. This crate is pure: it reads files through
 //! [`Source`].
 
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::indexing_slicing,
-    clippy::arithmetic_side_effects
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 mod containers;
 mod languages;
@@ -147,10 +143,7 @@ impl Source<'_> {
     /// True if the cluster has an ability, or if its runtimes are unknown.
     fn supports(&self, ability: Capability) -> bool {
         self.runtimes.is_empty()
-            || self
-                .runtimes
-                .iter()
-                .any(|runtime| runtime.plugin == IMAGE && runtime.version == ability.version())
+            || self.runtimes.iter().any(|runtime| runtime.plugin == IMAGE && runtime.version == ability.version())
     }
 
     /// True if the cluster supports `directory` and `static`, which came with images, or if it is unknown.
@@ -165,8 +158,7 @@ impl Source<'_> {
 
     /// True if the application's generation has a rule.
     fn follows(&self, rule: Rule) -> bool {
-        self.existing
-            .is_some_and(|existing| existing.generation.has(rule))
+        self.existing.is_some_and(|existing| existing.generation.has(rule))
     }
 
     /// The text of a file that may be missing.
@@ -191,19 +183,13 @@ pub struct DetectedProject {
 impl DetectedProject {
     /// The conclusions as sentences.
     pub fn reasons(&self) -> Vec<String> {
-        let conclusions = self
-            .plan
-            .iter()
-            .filter(|item| item.kind == PlanItemKind::Conclusion);
+        let conclusions = self.plan.iter().filter(|item| item.kind == PlanItemKind::Conclusion);
         conclusions.map(ToString::to_string).collect()
     }
 
     /// The warnings and the notices as sentences.
     pub fn notices(&self) -> Vec<String> {
-        let others = self
-            .plan
-            .iter()
-            .filter(|item| item.kind != PlanItemKind::Conclusion);
+        let others = self.plan.iter().filter(|item| item.kind != PlanItemKind::Conclusion);
         others.map(ToString::to_string).collect()
     }
 }
@@ -216,9 +202,7 @@ pub struct Unknown(String);
 /// The directories near the top that look like applications.
 fn application_directories<'a>(source: &Source<'a>) -> BTreeSet<&'a str> {
     let marked = source.paths.iter().filter_map(|path| path.rsplit_once('/'));
-    let marked = marked.filter(|(directory, file)| {
-        MARKER_FILES.contains(file) && directory.matches('/').count() < 2
-    });
+    let marked = marked.filter(|(directory, file)| MARKER_FILES.contains(file) && directory.matches('/').count() < 2);
     marked.map(|(directory, _)| directory).collect()
 }
 
@@ -231,21 +215,14 @@ fn toml_text(file: &str, keys: &[&str]) -> Option<String> {
 fn toml_list(file: &str, keys: &[&str]) -> Vec<String> {
     let value = toml_value(file, keys);
     let items = value.iter().filter_map(DeValue::as_array).flatten();
-    items
-        .filter_map(|item| item.get_ref().as_str().map(str::to_owned))
-        .collect()
+    items.filter_map(|item| item.get_ref().as_str().map(str::to_owned)).collect()
 }
 
 fn toml_value<'a>(file: &'a str, keys: &[&str]) -> Option<DeValue<'a>> {
     let root = DeValue::Table(DeTable::parse(file).ok()?.into_inner());
     let value = keys.iter().try_fold(&root, |value, key| {
         let first = value.as_array().and_then(|items| items.first());
-        Some(
-            first
-                .map_or(value, |item| item.get_ref())
-                .get(*key)?
-                .get_ref(),
-        )
+        Some(first.map_or(value, |item| item.get_ref()).get(*key)?.get_ref())
     })?;
     Some(value.clone())
 }

@@ -133,9 +133,7 @@ struct Survey<'a> {
 
 impl Survey<'_> {
     fn uses(&self, name: &str) -> Option<&Used> {
-        self.frameworks
-            .iter()
-            .find(|used| used.framework.name == name)
+        self.frameworks.iter().find(|used| used.framework.name == name)
     }
 }
 
@@ -155,10 +153,7 @@ pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
     if source.follows(Rule::CheckedDatabases) {
         drivers::add(source, existing, draft);
         // Another member of a workspace may have the driver.
-        draft
-            .needs
-            .required
-            .retain(|name, _| !existing.service_variables.contains(name));
+        draft.needs.required.retain(|name, _| !existing.service_variables.contains(name));
     }
 }
 
@@ -200,18 +195,12 @@ fn add_from_code(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
         environments::adapt(file, storage, draft);
     }
     migrations::add(&survey, storage, draft);
-    draft.needs.may_create_database =
-        storage == Storage::Files && files::has_unknown_sqlite(&survey, draft);
+    draft.needs.may_create_database = storage == Storage::Files && files::has_unknown_sqlite(&survey, draft);
     draft.needs.hides_its_files = storage == Storage::Files && files::are_hidden(source, draft);
 }
 
 /// Asks for a random value of this length, unless the application has one.
-pub(super) fn generate(
-    existing: &Existing,
-    (name, length): (&str, usize),
-    place: &str,
-    draft: &mut Draft,
-) {
+pub(super) fn generate(existing: &Existing, (name, length): (&str, usize), place: &str, draft: &mut Draft) {
     if !existing.variables.contains_key(name) && variable_name(name).is_ok() {
         draft.explain(place, format!("{name} is a generated secret"));
         draft.unset(name);
@@ -234,11 +223,7 @@ fn language(source: &Source<'_>, draft: &Draft) -> Option<(&'static str, Depende
             },
         ),
         (runtime::PHP, source.has("composer.json"), Dependencies::php),
-        (
-            runtime::NODE,
-            source.has("package.json"),
-            Dependencies::node,
-        ),
+        (runtime::NODE, source.has("package.json"), Dependencies::node),
     ];
     let (plugin, _, read) = all.into_iter().find(|(plugin, has_file, _)| {
         let chosen = draft.language.as_ref();
@@ -271,13 +256,7 @@ fn add_frameworks(survey: &Survey<'_>, draft: &mut Draft) {
             draft.keep(path, file);
         }
     }
-    if let Some(application) = survey
-        .uses("Flask")
-        .and_then(|_| python::flask_application(survey.source))
-    {
-        draft
-            .env
-            .entry("FLASK_APP".to_owned())
-            .or_insert(application);
+    if let Some(application) = survey.uses("Flask").and_then(|_| python::flask_application(survey.source)) {
+        draft.env.entry("FLASK_APP".to_owned()).or_insert(application);
     }
 }

@@ -27,14 +27,8 @@ const IGNORED_CONFIGS: [(&str, &str); 8] = [
     ("project.toml", MANIFEST),
     ("heroku.yml", MANIFEST),
     // For the developer's own machine. Divio uses the second name.
-    (
-        ".env",
-        "it is for your own machine; if production needs its variables, run `pm env import APP .env`",
-    ),
-    (
-        ".env-local",
-        "`pm env import APP .env-local` imports its variables as secrets",
-    ),
+    (".env", "it is for your own machine; if production needs its variables, run `pm env import APP .env`"),
+    (".env-local", "`pm env import APP .env-local` imports its variables as secrets"),
 ];
 const MANIFEST: &str = "`pm init` writes a manifest, where you can set the same";
 
@@ -80,7 +74,9 @@ pub fn recognise(name: &str, source: &Source<'_>) -> Result<DetectedProject, Unk
     if source.dockerfile.is_some() && !draft.is_image() {
         draft.warn("--dockerfile is ignored, because the project has no ./Dockerfile".to_owned());
     } else if let Some(declared) = docker::declared_file(source).filter(|path| path != file) {
-        draft.warn(format!("another platform's file names {declared}, so deployments without --dockerfile will build that file"));
+        draft.warn(format!(
+            "another platform's file names {declared}, so deployments without --dockerfile will build that file"
+        ));
     }
     // A whole compose file names its own Dockerfiles, and records no plan.
     if draft.is_image() && draft.env.contains_key(common::suggestions::PLAN) && best.len() > 1 {
@@ -101,28 +97,22 @@ fn best_draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
     let has_dockerfile = source.has_anywhere(&docker::built_file(source));
     let from_compose = || compose::draft(name, source);
     let from_divio = || divio::draft(name, source);
-    let from_dockerfile =
-        |kept: &[_]| from_divio().unwrap_or_else(|| built_image::draft(name, source, kept));
+    let from_dockerfile = |kept: &[_]| from_divio().unwrap_or_else(|| built_image::draft(name, source, kept));
     if source.approach == Approach::Compose && has_compose {
         return from_compose();
     }
-    let is_new_divio = source.approach == Approach::Best
-        && source.supports(Capability::Dockerfiles)
-        && from_divio().is_some();
+    let is_new_divio =
+        source.approach == Approach::Best && source.supports(Capability::Dockerfiles) && from_divio().is_some();
     let native = from_language(name, source);
     let kept = native.as_ref().map_or(&[][..], |draft| &draft.keep);
     if source.approach == Approach::Dockerfile && has_dockerfile || is_new_divio {
         return Ok(from_dockerfile(kept));
     }
     // The files of other platforms say how to run the project, so its containers are for development.
-    let has_platform_file = [procfile::FILE, thirty_loops::FILE]
-        .iter()
-        .chain(&dotcloud::FILES)
-        .any(|file| source.has(file));
+    let has_platform_file =
+        [procfile::FILE, thirty_loops::FILE].iter().chain(&dotcloud::FILES).any(|file| source.has(file));
     let is_open = !has_platform_file && source.approach == Approach::Best;
-    let has_language = LANGUAGES
-        .iter()
-        .any(|add| add(source, &mut Draft::new(name)));
+    let has_language = LANGUAGES.iter().any(|add| add(source, &mut Draft::new(name)));
     let is_translated = native.as_ref().is_ok_and(|draft| draft.is_translated);
     if is_open
         && has_compose
@@ -188,9 +178,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         is_built
     };
     let is_known = is_complete || LANGUAGES.iter().any(|add| add(source, &mut draft));
-    let unsupported = NEEDS_MANIFEST
-        .iter()
-        .find(|(file, _)| !is_known && source.has(file));
+    let unsupported = NEEDS_MANIFEST.iter().find(|(file, _)| !is_known && source.has(file));
     if let Some((file, language)) = unsupported {
         return Err(Unknown(format!(
             "there is no manifest.yml, and according to {file}, this is {language}, which cannot be built without one"
@@ -219,8 +207,7 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         draft.notice(format!(".htaccess is only used for access rules: {SITES}"));
     }
     if draft.processes.is_empty() {
-        let process = configured_process(source, is_known)
-            .ok_or_else(|| no_processes_error(source, is_known))?;
+        let process = configured_process(source, is_known).ok_or_else(|| no_processes_error(source, is_known))?;
         draft.processes.push(process);
     }
     check_names(&draft)?;
@@ -238,17 +225,11 @@ fn from_language(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
 fn configured_process(source: &Source<'_>, is_known: bool) -> Option<draft::Process> {
     let command = source.existing?.start_command.as_ref()?;
     let names_a_file = |path: &String| command.contains(path.as_str());
-    if !(source.paths.iter().any(names_a_file)
-        || is_known && application_directories(source).is_empty())
-    {
+    if !(source.paths.iter().any(names_a_file) || is_known && application_directories(source).is_empty()) {
         return None;
     }
     let program = draft::Program::Shell(command.replace("%(port)d", "$PORT").replace("%%", "%"));
-    Some(draft::Process::new(
-        draft::WEB,
-        program,
-        "the application's configuration",
-    ))
+    Some(draft::Process::new(draft::WEB, program, "the application's configuration"))
 }
 
 /// Adds the `Dockerfile` and the compose file. Returns true if they also say how to build the project.
@@ -264,7 +245,10 @@ fn add_containers(source: &Source<'_>, draft: &mut Draft) -> bool {
         && has_own_server()
     {
         if !built_image::is_expected(source) {
-            draft.notice(format!("{} is not used, because the project's own files say how to run it: `pm deploy --dockerfile` builds it", docker::FILE));
+            draft.notice(format!(
+                "{} is not used, because the project's own files say how to run it: `pm deploy --dockerfile` builds it",
+                docker::FILE
+            ));
         }
         compose::add_databases(source, draft);
         return false;
@@ -287,12 +271,7 @@ fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
             "no file here says which program to run, but {file} describes the project: run `pm deploy --compose`, or deploy one of {}",
             named.join(", ")
         )
-    } else if source
-        .paths
-        .iter()
-        .any(|path| path.eq_ignore_ascii_case("procfile"))
-        && !is_known
-    {
+    } else if source.paths.iter().any(|path| path.eq_ignore_ascii_case("procfile")) && !is_known {
         "the Procfile names no process, or is not spelled `Procfile`".to_owned()
     } else if let Some((first, (last, others))) = directories.first().zip(named.split_last()) {
         let subject = match others {
@@ -304,8 +283,7 @@ fn no_processes_error(source: &Source<'_>, is_known: bool) -> Unknown {
             common::launch::quoted(first)
         )
     } else if is_known {
-        "no file says which program to run: write a Procfile with a line such as `web: COMMAND`"
-            .to_owned()
+        "no file says which program to run: write a Procfile with a line such as `web: COMMAND`".to_owned()
     } else {
         "no Procfile, requirements.txt, package.json, index.html or similar file says what to run: write a Procfile with a line such as `web: COMMAND`".to_owned()
     };

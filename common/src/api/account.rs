@@ -11,21 +11,15 @@ use crate::secret::Secret;
 use crate::time::Timestamp;
 
 /// Show your account.
-pub const VIEW: Endpoint<(), NoQuery, (), Json<AccountView>> = Endpoint::get(
-    "/v1/account",
-    "read the account",
-    "Show your sessions, and whether you have a second factor",
-)
-.access(Access::Known)
-.fresh();
+pub const VIEW: Endpoint<(), NoQuery, (), Json<AccountView>> =
+    Endpoint::get("/v1/account", "read the account", "Show your sessions, and whether you have a second factor")
+        .access(Access::Known)
+        .fresh();
 
 /// End one of your sessions.
-pub const END_SESSION: Endpoint<TokenId, NoQuery, (), ()> = Endpoint::delete(
-    "/v1/account/sessions/{session}",
-    "end the session",
-    "End one of your sessions",
-)
-.access(Access::Known);
+pub const END_SESSION: Endpoint<TokenId, NoQuery, (), ()> =
+    Endpoint::delete("/v1/account/sessions/{session}", "end the session", "End one of your sessions")
+        .access(Access::Known);
 
 /// End all your sessions except that of the request.
 pub const END_OTHER_SESSIONS: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(

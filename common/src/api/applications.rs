@@ -17,8 +17,8 @@ use crate::assignment::Usage;
 use crate::digest::Digest;
 use crate::forge::held::HeldCommit;
 use crate::id::{
-    ApplicationId, ApplicationName, HostPattern, InstanceId, InstanceTypeName, JobId, NodeId,
-    PluginName, ServiceName, VersionId, VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, HostPattern, InstanceId, InstanceTypeName, JobId, NodeId, PluginName, ServiceName,
+    VersionId, VersionNumber, WorkspaceStub,
 };
 use crate::instance::{Failure, GoneInstance, InstanceGoal, InstanceState};
 use crate::manifest::service::FILESYSTEM;
@@ -31,32 +31,22 @@ use crate::settings::VariableName;
 use crate::time::Timestamp;
 
 /// Deploy a source that was uploaded before.
-pub const DEPLOY: Endpoint<(), NoQuery, Json<DeployRequest>, Json<JobStarted>> = Endpoint::post(
-    "/v1/deployments",
-    "deploy",
-    "Deploy a source that was uploaded before",
-)
-.answers(202)
-.role(UserRole::Developer)
-.anywhere()
-.compared();
+pub const DEPLOY: Endpoint<(), NoQuery, Json<DeployRequest>, Json<JobStarted>> =
+    Endpoint::post("/v1/deployments", "deploy", "Deploy a source that was uploaded before")
+        .answers(202)
+        .role(UserRole::Developer)
+        .anywhere()
+        .compared();
 
 /// List the applications of one workspace or of all.
-pub const LIST: Endpoint<(), ApplicationFilter, (), Json<Vec<ApplicationView>>> = Endpoint::get(
-    "/v1/applications",
-    "list the applications",
-    "List the applications of one workspace or of all",
-)
-.fresh()
-.anywhere();
+pub const LIST: Endpoint<(), ApplicationFilter, (), Json<Vec<ApplicationView>>> =
+    Endpoint::get("/v1/applications", "list the applications", "List the applications of one workspace or of all")
+        .fresh()
+        .anywhere();
 
 /// Show an application.
-pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<ApplicationView>> = Endpoint::get(
-    "/v1/applications/{application}",
-    "read the application",
-    "Show an application",
-)
-.fresh();
+pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<ApplicationView>> =
+    Endpoint::get("/v1/applications/{application}", "read the application", "Show an application").fresh();
 
 /// Delete an application with all its versions.
 pub const DELETE: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::delete(
@@ -68,14 +58,13 @@ pub const DELETE: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpo
 .role(UserRole::Operator);
 
 /// The same without a final backup.
-pub const DELETE_WITHOUT_BACKUP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/delete-without-backup",
-        "delete the application without a backup",
-        "Delete an application without making a final backup; the last backup of each service is kept for a week",
-    )
-    .answers(202)
-    .role(UserRole::Operator);
+pub const DELETE_WITHOUT_BACKUP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/delete-without-backup",
+    "delete the application without a backup",
+    "Delete an application without making a final backup; the last backup of each service is kept for a week",
+)
+.answers(202)
+.role(UserRole::Operator);
 
 /// Roll back to the previous version.
 pub const ROLLBACK: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
@@ -98,50 +87,44 @@ pub const RESTART: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endp
 .compared();
 
 /// Deploy the current version's package to another workspace, without building it again.
-pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/copies",
-        "deploy the application to another workspace",
-        "Deploy the current release's package to another workspace, without building it again",
-    )
-    .answers(202)
-    .role(UserRole::Developer)
-    .compared();
-
-/// Build the source of the current version again, and deploy the result.
-pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/builds",
-        "build the application again",
-        "Build the source of the current release again, with the current settings, and deploy the result",
-    )
-    .answers(202)
-    .role(UserRole::Developer).compared();
-
-/// Change how many instances of the current version run.
-pub const SCALE: Endpoint<ApplicationId, NoQuery, Json<ScaleRequest>, Json<ApplicationView>> =
-    Endpoint::put(
-        "/v1/applications/{application}/scale",
-        "scale the application",
-        "Change how many instances of the current release run",
-    )
-    .role(UserRole::Developer)
-    .compared();
-
-/// Start, stop, promote or deregister a version.
-pub const ACT_ON_VERSION: Endpoint<
-    (ApplicationId, VersionNumber, VersionAction),
-    NoQuery,
-    (),
-    Json<JobStarted>,
-> = Endpoint::post(
-    "/v1/applications/{application}/versions/{version}/{action}",
-    "change the release",
-    "Start, stop, promote or deregister a release",
+pub const COPY: Endpoint<ApplicationId, NoQuery, Json<CopyRequest>, Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/copies",
+    "deploy the application to another workspace",
+    "Deploy the current release's package to another workspace, without building it again",
 )
 .answers(202)
 .role(UserRole::Developer)
 .compared();
+
+/// Build the source of the current version again, and deploy the result.
+pub const REBUILD: Endpoint<ApplicationId, NoQuery, Json<RebuildRequest>, Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/builds",
+    "build the application again",
+    "Build the source of the current release again, with the current settings, and deploy the result",
+)
+.answers(202)
+.role(UserRole::Developer)
+.compared();
+
+/// Change how many instances of the current version run.
+pub const SCALE: Endpoint<ApplicationId, NoQuery, Json<ScaleRequest>, Json<ApplicationView>> = Endpoint::put(
+    "/v1/applications/{application}/scale",
+    "scale the application",
+    "Change how many instances of the current release run",
+)
+.role(UserRole::Developer)
+.compared();
+
+/// Start, stop, promote or deregister a version.
+pub const ACT_ON_VERSION: Endpoint<(ApplicationId, VersionNumber, VersionAction), NoQuery, (), Json<JobStarted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/versions/{version}/{action}",
+        "change the release",
+        "Start, stop, promote or deregister a release",
+    )
+    .answers(202)
+    .role(UserRole::Developer)
+    .compared();
 
 /// Filters for the list of applications.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -259,14 +242,10 @@ impl Default for Observation {
 impl ApplicationView {
     /// The plugin and the name of each service that it uses. A managed server counts as the shared one of its kind.
     pub fn used_services(&self) -> impl DoubleEndedIterator<Item = (String, String)> {
-        let used = self
-            .services
-            .iter()
-            .filter(|service| service.is_used || self.current.is_none());
+        let used = self.services.iter().filter(|service| service.is_used || self.current.is_none());
         used.map(|service| {
             let plugin = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
-            let plugin =
-                crate::manifest::service::server(plugin).map_or(plugin, |server| server.shared);
+            let plugin = crate::manifest::service::server(plugin).map_or(plugin, |server| server.shared);
             (plugin.to_owned(), service.name.to_string())
         })
     }
@@ -472,10 +451,7 @@ impl ServiceView {
     pub fn best_copies(&self) -> Vec<&DataCopy> {
         let mut best: Vec<&DataCopy> = Vec::new();
         for copy in &self.copies {
-            if best
-                .iter()
-                .all(|other| (other.kind, &other.nodes) != (copy.kind, &copy.nodes))
-            {
+            if best.iter().all(|other| (other.kind, &other.nodes) != (copy.kind, &copy.nodes)) {
                 best.push(copy);
             }
         }
@@ -529,9 +505,7 @@ pub struct VersionView {
 }
 
 /// How far the deployment of a version has got.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum VersionState {
     /// The package is not ready yet.
@@ -645,20 +619,14 @@ impl ApplicationView {
             types.any(|one| one.name == *name && !one.instances.is_empty())
         };
         let has_failed = |gone: &GoneInstance| {
-            self.current != Some(gone.version)
-                && shown().any(|version| version.number == gone.version)
+            self.current != Some(gone.version) && shown().any(|version| version.number == gone.version)
         };
         let mut found: Vec<&GoneInstance> = Vec::new();
         for gone in self.gone.iter().rev() {
-            let same_type = found
-                .iter()
-                .filter(|other| other.instance_type == gone.instance_type);
+            let same_type = found.iter().filter(|other| other.instance_type == gone.instance_type);
             let same_type: Vec<VersionNumber> = same_type.map(|other| other.version).collect();
             let is_recent = same_type.iter().all(|version| *version == gone.version);
-            if same_type.len() < per_type
-                && is_recent
-                && (has_failed(gone) || !has_instance(&gone.instance_type))
-            {
+            if same_type.len() < per_type && is_recent && (has_failed(gone) || !has_instance(&gone.instance_type)) {
                 found.push(gone);
             }
         }
@@ -669,15 +637,7 @@ impl ApplicationView {
 
 impl From<&crate::application::ServiceSpec> for SuggestedService {
     fn from(spec: &crate::application::ServiceSpec) -> Self {
-        let env = spec
-            .env
-            .iter()
-            .filter_map(|(name, template)| Some((name.parse().ok()?, template.clone())));
-        Self {
-            name: spec.name.clone(),
-            plugin: spec.plugin.clone(),
-            env: env.collect(),
-            version: spec.version,
-        }
+        let env = spec.env.iter().filter_map(|(name, template)| Some((name.parse().ok()?, template.clone())));
+        Self { name: spec.name.clone(), plugin: spec.plugin.clone(), env: env.collect(), version: spec.version }
     }
 }

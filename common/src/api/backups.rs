@@ -34,22 +34,16 @@ pub const UPLOAD: Endpoint<Service, NoQuery, Octets, Json<BackupUploaded>> = End
 .role(UserRole::Developer);
 
 /// Back up all services of an application.
-pub const BACK_UP_SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<SetAccepted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/backup-sets",
-        "back up the services",
-        "Back up all services of an application as one set: first the databases, then the files",
-    )
-    .answers(202)
-    .role(UserRole::Developer);
+pub const BACK_UP_SET: Endpoint<ApplicationId, NoQuery, Json<SetRequest>, Json<SetAccepted>> = Endpoint::post(
+    "/v1/applications/{application}/backup-sets",
+    "back up the services",
+    "Back up all services of an application as one set: first the databases, then the files",
+)
+.answers(202)
+.role(UserRole::Developer);
 
 /// Restore such a set.
-pub const RESTORE_SET: Endpoint<
-    ApplicationId,
-    NoQuery,
-    Json<RestoreSetRequest>,
-    Json<SetAccepted>,
-> = Endpoint::post(
+pub const RESTORE_SET: Endpoint<ApplicationId, NoQuery, Json<RestoreSetRequest>, Json<SetAccepted>> = Endpoint::post(
     "/v1/applications/{application}/backup-sets/restore",
     "restore the services",
     "Restore a set of backups; no data is replaced until all of them are loaded",
@@ -165,11 +159,7 @@ impl TestRestore {
             TestDepth::Full => "test restore",
         };
         let ago = now.since(self.at).rounded();
-        let source = if self.is_of_archive() {
-            "the archive".to_owned()
-        } else {
-            format!("backup {}", self.backup)
-        };
+        let source = if self.is_of_archive() { "the archive".to_owned() } else { format!("backup {}", self.backup) };
         if let Some(reason) = &self.failure {
             return format!("{what} failed {ago} ago ({source}): {reason}");
         }
@@ -196,10 +186,7 @@ impl FileConsistency {
     /// A sentence for users.
     pub fn describe(&self) -> String {
         match self {
-            Self::Frozen(time) => format!(
-                "The files are of one moment: the application was frozen for {}ms.",
-                time.0
-            ),
+            Self::Frozen(time) => format!("The files are of one moment: the application was frozen for {}ms.", time.0),
             Self::Live(reason) => format!(
                 "The files are not of one moment, because {reason}. SQLite databases among them are intact; other databases may not be."
             ),

@@ -77,18 +77,11 @@ impl Bucket {
     /// Names the wrong part and the expected form.
     pub fn check(&self) -> Result<(), &'static str> {
         let is_name = |text: &str| !text.is_empty() && is_alphanumeric_or(text, "-._:");
-        let name = self
-            .url
-            .strip_prefix("s3://")
-            .and_then(|rest| rest.split('/').next());
+        let name = self.url.strip_prefix("s3://").and_then(|rest| rest.split('/').next());
         if !name.is_some_and(is_name) {
             return Err("The bucket does not have the form `s3://BUCKET/PREFIX`.");
         }
-        if self
-            .region
-            .as_deref()
-            .is_some_and(|region| !is_name(region) || region.contains(':'))
-        {
+        if self.region.as_deref().is_some_and(|region| !is_name(region) || region.contains(':')) {
             return Err("The region is not a name such as `eu-central-1`.");
         }
         if !self.access_key.chars().all(|one| one.is_ascii_graphic()) {
@@ -151,9 +144,7 @@ impl UnknownBackup {
 
     /// True for a whole backup of this service. The names of an archive's parts begin with `0-`.
     pub fn is_backup_of(&self, workspace: &str, application: &str, service: &ServiceName) -> bool {
-        let name = self
-            .object
-            .split_once(&format!("/{workspace}/{application}/{service}/"));
+        let name = self.object.split_once(&format!("/{workspace}/{application}/{service}/"));
         name.is_some_and(|(_, file)| !file.starts_with("0-"))
     }
 }

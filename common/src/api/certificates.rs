@@ -137,8 +137,7 @@ pub struct CertificateView {
 }
 
 /// The reason for a missing certificate that ends by itself within seconds. The state stores it, so it never changes.
-pub const ROUTERS_NOT_READY: &str =
-    "the routers have not received the account at the authority yet";
+pub const ROUTERS_NOT_READY: &str = "the routers have not received the account at the authority yet";
 
 /// A hostname without a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

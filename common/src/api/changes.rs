@@ -10,13 +10,10 @@ use crate::id::{ApplicationId, Generation, WorkspaceStub};
 use crate::time::Timestamp;
 
 /// List the changes that users and programs have made, newest first.
-pub const LIST: Endpoint<(), ChangeFilter, (), Json<Vec<ChangeView>>> = Endpoint::get(
-    "/v1/changes",
-    "list the changes",
-    "List the entries of the audit log, newest first",
-)
-.anywhere()
-.fresh();
+pub const LIST: Endpoint<(), ChangeFilter, (), Json<Vec<ChangeView>>> =
+    Endpoint::get("/v1/changes", "list the changes", "List the entries of the audit log, newest first")
+        .anywhere()
+        .fresh();
 
 /// Filters for the audit log.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]

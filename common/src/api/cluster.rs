@@ -20,20 +20,12 @@ pub const READY: Endpoint<(), NoQuery, (), Text> = Endpoint::get(
 .access(Access::Public);
 
 /// Download the OpenAPI document.
-pub const DOCUMENT: Endpoint<(), NoQuery, (), AnyJson> = Endpoint::get(
-    "/v1/openapi.json",
-    "read the OpenAPI document",
-    "Download this document",
-)
-.access(Access::Public);
+pub const DOCUMENT: Endpoint<(), NoQuery, (), AnyJson> =
+    Endpoint::get("/v1/openapi.json", "read the OpenAPI document", "Download this document").access(Access::Public);
 
 /// Show an overview of the cluster.
-pub const VIEW: Endpoint<(), NoQuery, (), Json<ClusterView>> = Endpoint::get(
-    "/v1/cluster",
-    "describe the cluster",
-    "Show an overview of the cluster",
-)
-.anywhere();
+pub const VIEW: Endpoint<(), NoQuery, (), Json<ClusterView>> =
+    Endpoint::get("/v1/cluster", "describe the cluster", "Show an overview of the cluster").anywhere();
 
 /// Show the newest protocol version that every pacemaker and every live heart has.
 pub const PROTOCOL: Endpoint<(), NoQuery, (), Json<ProtocolView>> = Endpoint::get(
@@ -81,12 +73,8 @@ pub const FORGET_HOSTNAME: Endpoint<HostPattern, NoQuery, (), ()> = Endpoint::de
 
 /// Create a token that lets one node join.
 pub const CREATE_JOIN_TOKEN: Endpoint<(), NoQuery, Json<CreateJoinToken>, Json<JoinTokenCreated>> =
-    Endpoint::post(
-        "/v1/cluster/join-tokens",
-        "create a join token",
-        "Create a token that lets one node join",
-    )
-    .answers(201);
+    Endpoint::post("/v1/cluster/join-tokens", "create a join token", "Create a token that lets one node join")
+        .answers(201);
 
 /// Connect two pacemakers: the connection is upgraded to the binary protocol of the Raft group. It is authenticated
 /// without tokens, because it is needed before there is any state to look them up in.
@@ -190,9 +178,7 @@ pub struct MemberView {
 }
 
 /// The role of a pacemaker in the Raft group.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberPart {
     /// It votes, and changes are acknowledged once a majority of voters has stored them.

@@ -14,9 +14,7 @@ pub const REQUEST_PAGE: &str = "/v1/node/instances/{instance}/page";
 pub const KILL_HUNG: &str = "/v1/node/instances/{instance}/hung";
 
 /// The state of an application.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Condition {

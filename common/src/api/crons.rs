@@ -11,12 +11,8 @@ use crate::rights::UserRole;
 use crate::time::{Span, Timestamp};
 
 /// List the crons of an application.
-pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<CronView>>> = Endpoint::get(
-    "/v1/applications/{application}/crons",
-    "list the crons",
-    "List the crons of an application",
-)
-.fresh();
+pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<CronView>>> =
+    Endpoint::get("/v1/applications/{application}/crons", "list the crons", "List the crons of an application").fresh();
 
 /// Add a cron to those of the manifest.
 pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewCron>, ()> = Endpoint::post(
@@ -37,12 +33,9 @@ pub const REMOVE: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endp
 .compared();
 
 /// Suspend a cron.
-pub const SUSPEND: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endpoint::post(
-    "/v1/applications/{application}/crons/suspend",
-    "suspend the cron",
-    "Suspend a cron",
-)
-.role(UserRole::Developer);
+pub const SUSPEND: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> =
+    Endpoint::post("/v1/applications/{application}/crons/suspend", "suspend the cron", "Suspend a cron")
+        .role(UserRole::Developer);
 
 /// Resume a cron from its next scheduled time.
 pub const RESUME: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, ()> = Endpoint::post(
@@ -62,21 +55,13 @@ pub const RUNS: Endpoint<ApplicationId, RunFilter, (), Json<Vec<CronRunView>>> =
 
 /// Run a cron now.
 pub const START: Endpoint<ApplicationId, NoQuery, Json<CronRequest>, Json<CronRunView>> =
-    Endpoint::post(
-        "/v1/applications/{application}/cron-runs",
-        "run the cron",
-        "Run a cron now",
-    )
-    .answers(202)
-    .role(UserRole::Developer);
+    Endpoint::post("/v1/applications/{application}/cron-runs", "run the cron", "Run a cron now")
+        .answers(202)
+        .role(UserRole::Developer);
 
 /// Show a run of a cron.
-pub const RUN: Endpoint<RunId, NoQuery, (), Json<CronRunView>> = Endpoint::get(
-    "/v1/cron-runs/{run}",
-    "read the cron run",
-    "Show a run of a cron",
-)
-.fresh();
+pub const RUN: Endpoint<RunId, NoQuery, (), Json<CronRunView>> =
+    Endpoint::get("/v1/cron-runs/{run}", "read the cron run", "Show a run of a cron").fresh();
 
 /// Read the log of a run: the headers and the beginning of the body of the last response, stored by the pacemaker that
 /// sent the request, or the output of the command.
@@ -196,9 +181,7 @@ pub struct CronRunView {
 }
 
 /// What started a run.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CronTrigger {
     /// The schedule.
@@ -208,9 +191,7 @@ pub enum CronTrigger {
 }
 
 /// The state of a run.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CronRunState {
     /// Requested, but not started yet.

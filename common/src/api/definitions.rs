@@ -29,15 +29,14 @@ pub const VALUES: Endpoint<ApplicationId, NoQuery, (), Json<Overrides>> = Endpoi
 .role(UserRole::Developer);
 
 /// Run the code of an earlier release with the current settings.
-pub const ROLL_BACK_CODE: Endpoint<ApplicationId, NoQuery, Json<CodeRollback>, Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/code-rollback",
-        "roll the code back",
-        "Run the code of an earlier release with the current settings",
-    )
-    .answers(202)
-    .role(UserRole::Developer)
-    .compared();
+pub const ROLL_BACK_CODE: Endpoint<ApplicationId, NoQuery, Json<CodeRollback>, Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/code-rollback",
+    "roll the code back",
+    "Run the code of an earlier release with the current settings",
+)
+.answers(202)
+.role(UserRole::Developer)
+.compared();
 
 /// Stop the instances and crons of an application, and keep its files and quantities.
 pub const STOP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
@@ -50,46 +49,40 @@ pub const STOP: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoin
 .compared();
 
 /// Start a stopped application.
-pub const START: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> = Endpoint::post(
-    "/v1/applications/{application}/start",
-    "start the application",
-    "Start a stopped application",
+pub const START: Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>> =
+    Endpoint::post("/v1/applications/{application}/start", "start the application", "Start a stopped application")
+        .answers(202)
+        .role(UserRole::Developer)
+        .compared();
+
+/// Take an application to another workspace, with its settings, data and domains.
+pub const PUBLISH: Endpoint<ApplicationId, NoQuery, Json<PublishRequest>, Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/publications",
+    "publish the application",
+    "Take an application to another workspace, with its settings, data and domains",
 )
 .answers(202)
 .role(UserRole::Developer)
 .compared();
 
-/// Take an application to another workspace, with its settings, data and domains.
-pub const PUBLISH: Endpoint<ApplicationId, NoQuery, Json<PublishRequest>, Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/publications",
-        "publish the application",
-        "Take an application to another workspace, with its settings, data and domains",
-    )
-    .answers(202)
-    .role(UserRole::Developer)
-    .compared();
-
 /// Bring back an application that was deleted within the last week, with its data.
-pub const UNDELETE: Endpoint<WorkspaceStub, NoQuery, Json<UndeleteRequest>, Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/workspaces/{workspace}/undelete",
-        "undo the deletion",
-        "Bring back an application that was deleted within the last week, with its data",
-    )
-    .answers(202)
-    .role(UserRole::Operator)
-    .compared();
+pub const UNDELETE: Endpoint<WorkspaceStub, NoQuery, Json<UndeleteRequest>, Json<JobStarted>> = Endpoint::post(
+    "/v1/workspaces/{workspace}/undelete",
+    "undo the deletion",
+    "Bring back an application that was deleted within the last week, with its data",
+)
+.answers(202)
+.role(UserRole::Operator)
+.compared();
 
 /// Change the variables and the data that previews get.
-pub const SET_PREVIEWS: Endpoint<ApplicationId, NoQuery, Json<PreviewsRequest>, Json<Defined>> =
-    Endpoint::post(
-        "/v1/applications/{application}/previews",
-        "change the previews",
-        "Change the variables and the data that previews get",
-    )
-    .role(UserRole::Developer)
-    .compared();
+pub const SET_PREVIEWS: Endpoint<ApplicationId, NoQuery, Json<PreviewsRequest>, Json<Defined>> = Endpoint::post(
+    "/v1/applications/{application}/previews",
+    "change the previews",
+    "Change the variables and the data that previews get",
+)
+.role(UserRole::Developer)
+.compared();
 
 /// A request to override keys of the manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -152,9 +145,7 @@ pub struct Defined {
 }
 
 /// The ways in which an application can be stopped.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Stopped {
     /// Nothing runs.

@@ -9,25 +9,16 @@ use crate::id::{ApplicationId, ApplicationName, InstanceId, NodeId, VersionId, W
 use crate::time::Span;
 
 /// Show what takes disk space, by node and application.
-pub const USAGE: Endpoint<(), NoQuery, (), Json<Vec<NodeDisk>>> = Endpoint::get(
-    "/v1/cluster/disks",
-    "measure the disks",
-    "Show what takes disk space, by node and application",
-);
+pub const USAGE: Endpoint<(), NoQuery, (), Json<Vec<NodeDisk>>> =
+    Endpoint::get("/v1/cluster/disks", "measure the disks", "Show what takes disk space, by node and application");
 
 /// Measure the data directory of one node, which serves this itself.
-pub const MEASURE_NODE: Endpoint<(), NoQuery, (), Json<DiskMeasurement>> = Endpoint::get(
-    "/v1/node/disk",
-    "measure the disk of a node",
-    "Measure the data directory of a node",
-);
+pub const MEASURE_NODE: Endpoint<(), NoQuery, (), Json<DiskMeasurement>> =
+    Endpoint::get("/v1/node/disk", "measure the disk of a node", "Measure the data directory of a node");
 
 /// Write a small file to the disk of one node, which serves this itself.
-pub const CHECK: Endpoint<(), NoQuery, (), Json<DiskCheck>> = Endpoint::get(
-    "/v1/node/disk/check",
-    "check the disk of a node",
-    "Check how fast the disk of a node is",
-);
+pub const CHECK: Endpoint<(), NoQuery, (), Json<DiskCheck>> =
+    Endpoint::get("/v1/node/disk/check", "check the disk of a node", "Check how fast the disk of a node is");
 
 /// A disk that needs longer to write and flush a small file is too slow. A busy hard disk needs a fifth of this.
 pub const SLOW_WRITE: Span = Span(1_500);
@@ -156,16 +147,7 @@ pub struct ApplicationDisk {
 impl ApplicationDisk {
     /// The bytes of each kind, in the order in which tables show them.
     pub const fn sizes(&self) -> [u64; 8] {
-        [
-            self.data,
-            self.backups,
-            self.versions,
-            self.logs,
-            self.cache,
-            self.temporary,
-            self.unkept,
-            self.toolchains,
-        ]
+        [self.data, self.backups, self.versions, self.logs, self.cache, self.temporary, self.unkept, self.toolchains]
     }
 
     /// All its bytes.

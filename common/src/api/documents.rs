@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::definitions::{Defined, Stopped};
 use super::{ApplicationFilter, Endpoint, Json, NoQuery};
 use crate::application::keep::KeptPath;
-use crate::id::{
-    ApplicationName, HostPattern, InstanceTypeName, PluginName, ServiceName, WorkspaceStub,
-};
+use crate::id::{ApplicationName, HostPattern, InstanceTypeName, PluginName, ServiceName, WorkspaceStub};
 use crate::manifest::added_cron::NewCron;
 use crate::manifest::overrides::Overrides;
 use crate::network::Network;
@@ -29,14 +27,11 @@ pub const EXPORT: Endpoint<(), ApplicationFilter, (), Json<Document>> = Endpoint
 .fresh();
 
 /// Make applications match their definitions.
-pub const APPLY: Endpoint<(), NoQuery, Json<ApplyRequest>, Json<Defined>> = Endpoint::post(
-    "/v1/definitions",
-    "apply the definitions",
-    "Make applications match their definitions",
-)
-.role(UserRole::Developer)
-.compared()
-.anywhere();
+pub const APPLY: Endpoint<(), NoQuery, Json<ApplyRequest>, Json<Defined>> =
+    Endpoint::post("/v1/definitions", "apply the definitions", "Make applications match their definitions")
+        .role(UserRole::Developer)
+        .compared()
+        .anywhere();
 
 /// A request to apply a document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -24,14 +24,13 @@ pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<DomainView>>> = En
 .fresh();
 
 /// Add a domain to an application.
-pub const ADD: Endpoint<(ApplicationId, HostPattern), NoQuery, Json<AddDomain>, ()> =
-    Endpoint::put(
-        "/v1/applications/{application}/domains/{domain}",
-        "add the domain",
-        "Add a hostname to an application, in addition to those in its manifest",
-    )
-    .role(UserRole::Developer)
-    .compared();
+pub const ADD: Endpoint<(ApplicationId, HostPattern), NoQuery, Json<AddDomain>, ()> = Endpoint::put(
+    "/v1/applications/{application}/domains/{domain}",
+    "add the domain",
+    "Add a hostname to an application, in addition to those in its manifest",
+)
+.role(UserRole::Developer)
+.compared();
 
 /// Remove a domain from an application.
 pub const REMOVE: Endpoint<(ApplicationId, HostPattern), NoQuery, (), ()> = Endpoint::delete(
@@ -43,15 +42,14 @@ pub const REMOVE: Endpoint<(ApplicationId, HostPattern), NoQuery, (), ()> = Endp
 .compared();
 
 /// Check whether a domain resolves to the cluster's routers.
-pub const CHECK: Endpoint<(ApplicationId, HostPattern), NoQuery, (), Json<DomainChecked>> =
-    Endpoint::post(
-        "/v1/applications/{application}/domains/{domain}/check",
-        "check the domain",
-        "Check whether a domain of an application resolves to the cluster's routers",
-    )
-    .waits_up_to(CHECK_TIMEOUT)
-    .key(false)
-    .role(UserRole::Developer);
+pub const CHECK: Endpoint<(ApplicationId, HostPattern), NoQuery, (), Json<DomainChecked>> = Endpoint::post(
+    "/v1/applications/{application}/domains/{domain}/check",
+    "check the domain",
+    "Check whether a domain of an application resolves to the cluster's routers",
+)
+.waits_up_to(CHECK_TIMEOUT)
+.key(false)
+.role(UserRole::Developer);
 
 /// A request to add a domain.
 #[serde_with::skip_serializing_none]

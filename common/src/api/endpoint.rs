@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::id::{
-    ApplicationId, Generation, HostPattern, InstanceId, JobId, NodeId, PluginName, RunId, TokenId,
-    WorkspaceStub,
+    ApplicationId, Generation, HostPattern, InstanceId, JobId, NodeId, PluginName, RunId, TokenId, WorkspaceStub,
 };
 use crate::node::Role;
 use crate::rights::UserRole;
@@ -20,10 +19,7 @@ use crate::user::UserName;
 ///
 /// `P` is the type of the path's parameters, and `Q` that of the query string. `B` and `A` are the [forms](Form) of
 /// the request and response bodies. Handlers and calls with other types do not compile.
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "they are independent properties"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent properties")]
 pub struct Endpoint<P, Q, B, A> {
     /// The HTTP method.
     pub method: Method,
@@ -212,20 +208,12 @@ impl WatchQuery {
 
     /// Asks for the current state without waiting.
     pub const fn at_once() -> Self {
-        Self {
-            after: Generation(0),
-            wait: Some(false),
-        }
+        Self { after: Generation(0), wait: Some(false) }
     }
 }
 
 impl<P, Q, B, A: ResponseBody> Endpoint<P, Q, B, A> {
-    const fn new(
-        method: Method,
-        path: &'static str,
-        action: &'static str,
-        summary: &'static str,
-    ) -> Self {
+    const fn new(method: Method, path: &'static str, action: &'static str, summary: &'static str) -> Self {
         Self {
             method,
             path,

@@ -10,12 +10,9 @@ use crate::id::{ApplicationId, ApplicationName, WorkspaceStub};
 use crate::isolation::Confinement;
 
 /// Show the isolation of applications.
-pub const VIEW: Endpoint<(), NoQuery, (), Json<IsolationView>> = Endpoint::get(
-    "/v1/cluster/isolation",
-    "read the isolation of applications",
-    "Show the isolation of applications",
-)
-.fresh();
+pub const VIEW: Endpoint<(), NoQuery, (), Json<IsolationView>> =
+    Endpoint::get("/v1/cluster/isolation", "read the isolation of applications", "Show the isolation of applications")
+        .fresh();
 
 /// Change the isolation of applications.
 pub const CHANGE: Endpoint<(), NoQuery, Json<IsolationChange>, ()> = Endpoint::post(

@@ -4,10 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::stories::{JobStory, NextStep};
-use super::{
-    Access, Content, Endpoint, Json, LOG_END, LOG_OFFSET, NoQuery, Octets, Reply, Text, Watch,
-    WatchQuery,
-};
+use super::{Access, Content, Endpoint, Json, LOG_END, LOG_OFFSET, NoQuery, Octets, Reply, Text, Watch, WatchQuery};
 use crate::id::{ApplicationId, Generation, JobId};
 use crate::job::Job;
 use crate::node::Role;
@@ -16,20 +13,15 @@ use crate::rights::UserRole;
 
 /// List jobs, newest first.
 pub const LIST: Endpoint<(), JobFilter, (), Json<Vec<Job>>> =
-    Endpoint::get("/v1/jobs", "list the jobs", "List jobs, newest first")
-        .fresh()
-        .anywhere();
+    Endpoint::get("/v1/jobs", "list the jobs", "List jobs, newest first").fresh().anywhere();
 
 /// Show a job.
 pub const VIEW: Endpoint<JobId, WatchQuery, (), Watch<JobView>> =
-    Endpoint::get("/v1/jobs/{job}", "read the job", "Show a job")
-        .fresh()
-        .waits();
+    Endpoint::get("/v1/jobs/{job}", "read the job", "Show a job").fresh().waits();
 
 /// Abort a job.
 pub const ABORT: Endpoint<JobId, NoQuery, (), ()> =
-    Endpoint::post("/v1/jobs/{job}/abort", "abort the job", "Abort a job")
-        .role(UserRole::Developer);
+    Endpoint::post("/v1/jobs/{job}/abort", "abort the job", "Abort a job").role(UserRole::Developer);
 
 /// Set the findings of a job.
 pub const SET_FINDINGS: Endpoint<JobId, NoQuery, Json<Vec<PlanItem>>, ()> = Endpoint::put(
@@ -40,28 +32,22 @@ pub const SET_FINDINGS: Endpoint<JobId, NoQuery, Json<Vec<PlanItem>>, ()> = Endp
 .role(UserRole::Developer);
 
 /// Read the log of a job.
-pub const LOG: Endpoint<JobId, JobLogQuery, (), Text> = Endpoint::get(
-    "/v1/jobs/{job}/log",
-    "read the job's log",
-    "Read the log of a job",
-)
-.waits()
-.answer_headers(&[LOG_OFFSET, LOG_END]);
+pub const LOG: Endpoint<JobId, JobLogQuery, (), Text> =
+    Endpoint::get("/v1/jobs/{job}/log", "read the job's log", "Read the log of a job")
+        .waits()
+        .answer_headers(&[LOG_OFFSET, LOG_END]);
 
 /// Append to the log of a job. For builders, and for pacemakers that forward their output.
-pub const APPEND_LOG: Endpoint<JobId, AppendQuery, Octets, ()> = Endpoint::post(
-    "/v1/jobs/{job}/log",
-    "append to the job's log",
-    "Append to the log of a job",
-)
-.access(Access::Roles(&[Role::Heart, Role::Pacemaker]))
-.answer_headers(&[LOG_OFFSET])
-.or(&[Reply {
-    status: 409,
-    meaning: "The log continues at another offset, or its job has ended.",
-    headers: &[LOG_OFFSET],
-    content: Content::Problem,
-}]);
+pub const APPEND_LOG: Endpoint<JobId, AppendQuery, Octets, ()> =
+    Endpoint::post("/v1/jobs/{job}/log", "append to the job's log", "Append to the log of a job")
+        .access(Access::Roles(&[Role::Heart, Role::Pacemaker]))
+        .answer_headers(&[LOG_OFFSET])
+        .or(&[Reply {
+            status: 409,
+            meaning: "The log continues at another offset, or its job has ended.",
+            headers: &[LOG_OFFSET],
+            content: Content::Problem,
+        }]);
 
 /// Filters for the list of jobs.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -81,11 +67,7 @@ pub struct JobFilter {
 impl JobFilter {
     /// Selects the newest jobs of an application.
     pub fn newest(application: ApplicationId, limit: u64) -> Self {
-        Self {
-            application: Some(application),
-            limit: Some(limit),
-            ..Self::default()
-        }
+        Self { application: Some(application), limit: Some(limit), ..Self::default() }
     }
 }
 

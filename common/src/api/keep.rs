@@ -8,14 +8,13 @@ use crate::id::{ApplicationId, InstanceId};
 use crate::rights::UserRole;
 
 /// Change the paths that an application keeps in addition to those in its manifest.
-pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<KeepRequest>, Json<KeepChanged>> =
-    Endpoint::post(
-        "/v1/applications/{application}/keep",
-        "change the kept paths",
-        "Change the paths that an application keeps in addition to those in its manifest",
-    )
-    .role(UserRole::Developer)
-    .compared();
+pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<KeepRequest>, Json<KeepChanged>> = Endpoint::post(
+    "/v1/applications/{application}/keep",
+    "change the kept paths",
+    "Change the paths that an application keeps in addition to those in its manifest",
+)
+.role(UserRole::Developer)
+.compared();
 
 /// A request to keep paths, or to stop keeping them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -18,15 +18,14 @@ pub const LIST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<LogDrainView>>> = 
 .fresh();
 
 /// Add a log drain to an application. Adding the same URL again changes nothing.
-pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewLogDrain>, Json<LogDrainId>> =
-    Endpoint::post(
-        "/v1/applications/{application}/log-drains",
-        "add the log drain",
-        "Add a log drain to an application",
-    )
-    .answers(201)
-    .role(UserRole::Developer)
-    .compared();
+pub const ADD: Endpoint<ApplicationId, NoQuery, Json<NewLogDrain>, Json<LogDrainId>> = Endpoint::post(
+    "/v1/applications/{application}/log-drains",
+    "add the log drain",
+    "Add a log drain to an application",
+)
+.answers(201)
+.role(UserRole::Developer)
+.compared();
 
 /// Remove a log drain. Lines that wait for it are not sent.
 pub const REMOVE: Endpoint<(ApplicationId, LogDrainId), NoQuery, (), ()> = Endpoint::delete(

@@ -21,18 +21,12 @@ pub const SEARCH: Endpoint<ApplicationId, LogSearch, (), Text> = Endpoint::get(
 .waits();
 
 /// The same, in the logs that a heart stores.
-pub const HEART_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> = Endpoint::post(
-    "/v1/heart/logs/search",
-    "search the logs",
-    "Search the logs on a node",
-);
+pub const HEART_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> =
+    Endpoint::post("/v1/heart/logs/search", "search the logs", "Search the logs on a node");
 
 /// The same, in a router's access log.
-pub const ROUTER_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> = Endpoint::post(
-    "/v1/router/logs/search",
-    "search the requests",
-    "Search a router's access log",
-);
+pub const ROUTER_SEARCH: Endpoint<(), NoQuery, Json<NodeLogSearch>, Text> =
+    Endpoint::post("/v1/router/logs/search", "search the requests", "Search a router's access log");
 
 /// List the logs that a heart stores, for the pacemaker that copies them.
 pub const HEART_LIST: Endpoint<(), LogListQuery, (), Json<LogList>> =
@@ -228,14 +222,12 @@ impl LogTimes {
 
     /// Reads the form that [`Display`](fmt::Display) writes, up to the first invalid pair.
     pub fn parse(text: &str) -> Self {
-        let times = text
-            .split(',')
-            .scan((0_u64, 0_u64), |(offset, time), pair| {
-                let (bytes, ms) = pair.split_once(':')?;
-                *offset = offset.checked_add(bytes.parse().ok()?)?;
-                *time = time.checked_add_signed(ms.parse().ok()?)?;
-                Some((*offset, Timestamp(*time)))
-            });
+        let times = text.split(',').scan((0_u64, 0_u64), |(offset, time), pair| {
+            let (bytes, ms) = pair.split_once(':')?;
+            *offset = offset.checked_add(bytes.parse().ok()?)?;
+            *time = time.checked_add_signed(ms.parse().ok()?)?;
+            Some((*offset, Timestamp(*time)))
+        });
         Self(times.collect())
     }
 }

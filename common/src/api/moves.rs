@@ -4,9 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, JobStarted, Json, NoQuery};
-use crate::id::{
-    ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, WorkspaceStub,
-};
+use crate::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, WorkspaceStub};
 use crate::rights::UserRole;
 
 /// List the moves that would spread the instances evenly.
@@ -18,12 +16,9 @@ pub const PLAN: Endpoint<(), NoQuery, (), Json<Vec<InstanceMove>>> = Endpoint::g
 .fresh();
 
 /// Replace an instance by one on another node. It stops once its replacement serves, and stays if that fails.
-pub const START: Endpoint<(), NoQuery, Json<InstanceMoveRequest>, ()> = Endpoint::post(
-    "/v1/cluster/moves",
-    "move the instance",
-    "Replace an instance by one on another node",
-)
-.role(UserRole::Operator);
+pub const START: Endpoint<(), NoQuery, Json<InstanceMoveRequest>, ()> =
+    Endpoint::post("/v1/cluster/moves", "move the instance", "Replace an instance by one on another node")
+        .role(UserRole::Operator);
 
 /// Spread the instances evenly, in a job.
 pub const REBALANCE: Endpoint<(), NoQuery, (), Json<JobStarted>> = Endpoint::post(

@@ -34,21 +34,13 @@ pub const SET_ADDRESSES: Endpoint<NodeId, NoQuery, Json<PublicAddresses>, ()> = 
 );
 
 /// Watch the tunnels of all nodes.
-pub const MESH: Endpoint<(), WatchQuery, (), Watch<Mesh>> = Endpoint::get(
-    "/v1/tunnels",
-    "watch the tunnels",
-    "Watch the tunnels of all nodes",
-)
-.access(Access::Node)
-.waits();
+pub const MESH: Endpoint<(), WatchQuery, (), Watch<Mesh>> =
+    Endpoint::get("/v1/tunnels", "watch the tunnels", "Watch the tunnels of all nodes").access(Access::Node).waits();
 
 /// Report the state of a node's tunnel.
-pub const REPORT_TUNNEL: Endpoint<NodeId, NoQuery, Json<TunnelStatus>, ()> = Endpoint::put(
-    "/v1/nodes/{node}/tunnel",
-    "report the tunnel",
-    "Report the state of a node's tunnel",
-)
-.access(Access::Node);
+pub const REPORT_TUNNEL: Endpoint<NodeId, NoQuery, Json<TunnelStatus>, ()> =
+    Endpoint::put("/v1/nodes/{node}/tunnel", "report the tunnel", "Report the state of a node's tunnel")
+        .access(Access::Node);
 
 /// The application that `pm cluster check` deploys for a moment. It gets no certificate.
 pub const TRIAL_APPLICATION: &str = "paasmaker-check";

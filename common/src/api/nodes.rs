@@ -5,9 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::data_copies::DataCopy;
 use super::services::BackupView;
-use super::{
-    Access, ClockAnswer, ClockRequest, DRAINING, Endpoint, Json, NoQuery, Watch, WatchQuery,
-};
+use super::{Access, ClockAnswer, ClockRequest, DRAINING, Endpoint, Json, NoQuery, Watch, WatchQuery};
 use crate::assignment::{Assignment, Isolation, Load, Report};
 use crate::id::{ApplicationName, NodeId, ServiceName, WorkspaceStub};
 use crate::node::{Node, NodeDescription, Role};
@@ -22,25 +20,16 @@ pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<NodeEntry>>> =
 
 /// Register a node, or update it.
 pub const REGISTER: Endpoint<(), NoQuery, Json<NodeDescription>, Json<NodeRegistered>> =
-    Endpoint::post(
-        "/v1/nodes",
-        "register the node",
-        "Register a node, or update it",
-    )
-    .access(Access::Node)
-    .key(true);
+    Endpoint::post("/v1/nodes", "register the node", "Register a node, or update it").access(Access::Node).key(true);
 
 /// Show a node.
 pub const VIEW: Endpoint<NodeId, NoQuery, (), Json<NodeView>> =
     Endpoint::get("/v1/nodes/{node}", "read the node", "Show a node").fresh();
 
 /// Remove a node. Its certificate is refused from then on.
-pub const DELETE: Endpoint<NodeId, NodeRemoval, (), ()> = Endpoint::delete(
-    "/v1/nodes/{node}",
-    "remove the node",
-    "Remove a node and refuse its certificate from then on",
-)
-.role(UserRole::Operator);
+pub const DELETE: Endpoint<NodeId, NodeRemoval, (), ()> =
+    Endpoint::delete("/v1/nodes/{node}", "remove the node", "Remove a node and refuse its certificate from then on")
+        .role(UserRole::Operator);
 
 /// Readmit a node that was removed although it had the only copy of some data.
 pub const READMIT: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
@@ -51,38 +40,25 @@ pub const READMIT: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
 .role(UserRole::Operator);
 
 /// Drain a node: move all instances to other nodes.
-pub const DRAIN: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
-    "/v1/nodes/{node}/drain",
-    "drain the node",
-    "Drain a node: move all instances to other nodes",
-)
-.role(UserRole::Operator);
+pub const DRAIN: Endpoint<NodeId, NoQuery, (), ()> =
+    Endpoint::post("/v1/nodes/{node}/drain", "drain the node", "Drain a node: move all instances to other nodes")
+        .role(UserRole::Operator);
 
 /// Let a drained node run instances again.
-pub const UNDRAIN: Endpoint<NodeId, NoQuery, (), ()> = Endpoint::post(
-    "/v1/nodes/{node}/undrain",
-    "undrain the node",
-    "Let a drained node run instances again",
-)
-.role(UserRole::Operator);
+pub const UNDRAIN: Endpoint<NodeId, NoQuery, (), ()> =
+    Endpoint::post("/v1/nodes/{node}/undrain", "undrain the node", "Let a drained node run instances again")
+        .role(UserRole::Operator);
 
 /// Drain a node until its agent starts again. The node repeats this to learn how many instances are left.
 pub const SHUTDOWN: Endpoint<(), NoQuery, Json<ShutdownNotice>, Json<ShutdownProgress>> =
-    Endpoint::post(
-        "/v1/shutdowns",
-        "drain the node for its shutdown",
-        "Drain a node until its agent starts again",
-    )
-    .access(Access::Node);
+    Endpoint::post("/v1/shutdowns", "drain the node for its shutdown", "Drain a node until its agent starts again")
+        .access(Access::Node);
 
 /// Watch what a node should run.
-pub const ASSIGNMENT: Endpoint<NodeId, WatchQuery, (), Watch<Assignment>> = Endpoint::get(
-    "/v1/nodes/{node}/assignment",
-    "watch the node's assignment",
-    "Watch what a node should run",
-)
-.access(Access::Roles(&[Role::Heart]))
-.waits();
+pub const ASSIGNMENT: Endpoint<NodeId, WatchQuery, (), Watch<Assignment>> =
+    Endpoint::get("/v1/nodes/{node}/assignment", "watch the node's assignment", "Watch what a node should run")
+        .access(Access::Roles(&[Role::Heart]))
+        .waits();
 
 /// Report what a node is running.
 pub const REPORT: Endpoint<(), NoQuery, Json<Report>, ()> =
@@ -92,25 +68,16 @@ pub const REPORT: Endpoint<(), NoQuery, Json<Report>, ()> =
 
 /// Join the cluster as a node. The secret of the join token is the only credential.
 pub const JOIN: Endpoint<(), NoQuery, Json<JoinRequest>, Json<JoinAnswer>> =
-    Endpoint::post("/v1/join", "join the cluster", "Join the cluster as a node")
-        .access(Access::Public);
+    Endpoint::post("/v1/join", "join the cluster", "Join the cluster as a node").access(Access::Public);
 
 /// Renew a node's certificate, even if it has expired.
 pub const RENEW: Endpoint<(), NoQuery, Json<CertificateRequest>, Json<CertificateAnswer>> =
-    Endpoint::post(
-        "/v1/certificates",
-        "renew the certificate",
-        "Renew a node's certificate, even if it has expired",
-    )
-    .access(Access::Renewal);
+    Endpoint::post("/v1/certificates", "renew the certificate", "Renew a node's certificate, even if it has expired")
+        .access(Access::Renewal);
 
 /// List the URLs of the pacemakers, as `https://host:port`.
-pub const PACEMAKERS: Endpoint<(), NoQuery, (), Json<Vec<String>>> = Endpoint::get(
-    "/v1/pacemakers",
-    "list the pacemakers",
-    "List the URLs of the pacemakers",
-)
-.access(Access::Known);
+pub const PACEMAKERS: Endpoint<(), NoQuery, (), Json<Vec<String>>> =
+    Endpoint::get("/v1/pacemakers", "list the pacemakers", "List the URLs of the pacemakers").access(Access::Known);
 
 /// Read the key that a node sends with [`VISITOR`](super::VISITOR), so that pacemakers trust the client address.
 /// Refused to users.

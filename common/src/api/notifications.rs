@@ -10,61 +10,42 @@ use crate::secret::Secret;
 use crate::user::UserName;
 
 /// List the channels that the caller may see.
-pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<ChannelView>>> = Endpoint::get(
-    "/v1/channels",
-    "list the channels",
-    "List the channels for notifications",
-)
-.anywhere();
+pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<ChannelView>>> =
+    Endpoint::get("/v1/channels", "list the channels", "List the channels for notifications").anywhere();
 
 /// Add a channel. Its scope decides which role that takes.
-pub const ADD: Endpoint<(), NoQuery, Json<NewChannel>, Json<ChannelView>> = Endpoint::post(
-    "/v1/channels",
-    "add the channel",
-    "Add a channel for notifications",
-)
-.answers(201)
-.role(UserRole::Viewer)
-.anywhere();
+pub const ADD: Endpoint<(), NoQuery, Json<NewChannel>, Json<ChannelView>> =
+    Endpoint::post("/v1/channels", "add the channel", "Add a channel for notifications")
+        .answers(201)
+        .role(UserRole::Viewer)
+        .anywhere();
 
 /// Remove a channel, with the messages that wait for it.
-pub const REMOVE: Endpoint<ChannelId, NoQuery, (), ()> = Endpoint::delete(
-    "/v1/channels/{channel}",
-    "remove the channel",
-    "Remove a channel for notifications",
-)
-.answers(204)
-.role(UserRole::Viewer)
-.anywhere();
+pub const REMOVE: Endpoint<ChannelId, NoQuery, (), ()> =
+    Endpoint::delete("/v1/channels/{channel}", "remove the channel", "Remove a channel for notifications")
+        .answers(204)
+        .role(UserRole::Viewer)
+        .anywhere();
 
 /// Send a test message, and wait until the receiver has accepted it.
-pub const TEST: Endpoint<ChannelId, NoQuery, (), ()> = Endpoint::post(
-    "/v1/channels/{channel}/test",
-    "send a test message",
-    "Send a test message to a channel",
-)
-.key(false)
-.answers(204)
-.role(UserRole::Viewer)
-.anywhere();
+pub const TEST: Endpoint<ChannelId, NoQuery, (), ()> =
+    Endpoint::post("/v1/channels/{channel}/test", "send a test message", "Send a test message to a channel")
+        .key(false)
+        .answers(204)
+        .role(UserRole::Viewer)
+        .anywhere();
 
 /// Set the server that sends all email.
-pub const SET_MAIL_SERVER: Endpoint<(), NoQuery, Json<MailServerRequest>, ()> = Endpoint::put(
-    "/v1/mail-server",
-    "set the mail server",
-    "Set the server that sends notifications by email",
-)
-.answers(204)
-.role(UserRole::Admin);
+pub const SET_MAIL_SERVER: Endpoint<(), NoQuery, Json<MailServerRequest>, ()> =
+    Endpoint::put("/v1/mail-server", "set the mail server", "Set the server that sends notifications by email")
+        .answers(204)
+        .role(UserRole::Admin);
 
 /// Show the heartbeat.
-pub const HEARTBEAT: Endpoint<(), NoQuery, (), Json<HeartbeatView>> = Endpoint::get(
-    "/v1/heartbeat",
-    "show the heartbeat",
-    "Show the monitor that the cluster calls every minute",
-)
-.role(UserRole::Admin)
-.fresh();
+pub const HEARTBEAT: Endpoint<(), NoQuery, (), Json<HeartbeatView>> =
+    Endpoint::get("/v1/heartbeat", "show the heartbeat", "Show the monitor that the cluster calls every minute")
+        .role(UserRole::Admin)
+        .fresh();
 
 /// Set or end the heartbeat.
 pub const SET_HEARTBEAT: Endpoint<(), NoQuery, Json<HeartbeatRequest>, ()> = Endpoint::put(

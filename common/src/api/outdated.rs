@@ -22,9 +22,7 @@ pub struct Outdated {
 }
 
 /// The kinds of updates, in the order of the list.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OutdatedKind {
     /// Security updates of a node's system.

@@ -25,12 +25,7 @@ pub const UPLOAD_LENGTH: &str = "upload-length";
 pub const UPLOAD_HEADERS: &[(&str, bool)] = &[(UPLOAD_OFFSET, true), (UPLOAD_LENGTH, true)];
 /// The responses to an upload, in addition to 200, which means that the package was already stored.
 pub const UPLOAD_REPLIES: &[Reply] = &[
-    Reply {
-        status: 201,
-        meaning: "The package is complete and stored.",
-        headers: &[],
-        content: Content::Nothing,
-    },
+    Reply { status: 201, meaning: "The package is complete and stored.", headers: &[], content: Content::Nothing },
     Reply {
         status: 202,
         meaning: "This part is stored; send the next one.",
@@ -52,33 +47,23 @@ pub const ABSENT: &[Reply] = &[Reply {
     content: Content::Nothing,
 }];
 /// The response to a request for the rest of a package.
-pub const PARTIAL: &[Reply] = &[Reply {
-    status: 206,
-    meaning: "The requested part.",
-    headers: &["content-range"],
-    content: Content::Octets,
-}];
+pub const PARTIAL: &[Reply] =
+    &[Reply { status: 206, meaning: "The requested part.", headers: &["content-range"], content: Content::Octets }];
 
 /// Check whether a package is stored.
-pub const LOOK_UP: Endpoint<Digest, NoQuery, (), ()> = Endpoint::head(
-    "/v1/packages/{digest}",
-    "look up the package",
-    "Check whether a package is stored",
-)
-.access(SENDERS)
-.or(ABSENT)
-.answers(200);
+pub const LOOK_UP: Endpoint<Digest, NoQuery, (), ()> =
+    Endpoint::head("/v1/packages/{digest}", "look up the package", "Check whether a package is stored")
+        .access(SENDERS)
+        .or(ABSENT)
+        .answers(200);
 
 /// Download a package, or the rest of it.
-pub const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> = Endpoint::get(
-    "/v1/packages/{digest}",
-    "download the package",
-    "Download a package, or the rest of it",
-)
-.access(TRANSFER_NODES)
-.waits()
-.headers(&[("range", false)])
-.or(PARTIAL);
+pub const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> =
+    Endpoint::get("/v1/packages/{digest}", "download the package", "Download a package, or the rest of it")
+        .access(TRANSFER_NODES)
+        .waits()
+        .headers(&[("range", false)])
+        .or(PARTIAL);
 
 /// Upload a package, or the part of it that starts at `Upload-Offset`.
 pub const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
@@ -172,16 +157,10 @@ impl Recipe {
                 Some(last) if last.is_followed_by(at) => {
                     last.length = last.length.saturating_add(*length);
                 }
-                Some(_) | None => pieces.push(RecipeChunk {
-                    at,
-                    length: *length,
-                }),
+                Some(_) | None => pieces.push(RecipeChunk { at, length: *length }),
             }
         }
-        Self {
-            base: known.package.clone(),
-            pieces,
-        }
+        Self { base: known.package.clone(), pieces }
     }
 
     /// The size of the assembled package in bytes.
@@ -213,18 +192,12 @@ mod tests {
     use super::*;
 
     fn part(name: &str) -> Part {
-        Part {
-            length: 10,
-            digest: Digest::of(name.as_bytes()),
-        }
+        Part { length: 10, digest: Digest::of(name.as_bytes()) }
     }
 
     #[test]
     fn only_new_chunks_are_uploaded() {
-        let known = SourceView {
-            package: Digest::of(b"before"),
-            parts: ["a", "b", "c", "d"].map(part).into(),
-        };
+        let known = SourceView { package: Digest::of(b"before"), parts: ["a", "b", "c", "d"].map(part).into() };
 
         let recipe = Recipe::of(&known, &["a", "b", "x", "y", "d", "a"].map(part));
 

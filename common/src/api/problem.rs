@@ -26,22 +26,12 @@ pub struct Problem {
 impl Problem {
     /// A problem that is not about the faults of a manifest.
     pub fn new(status: u16, code: &str, title: &str, detail: impl Into<String>) -> Self {
-        Self {
-            status,
-            code: code.to_owned(),
-            title: title.to_owned(),
-            detail: detail.into(),
-            faults: Vec::new(),
-        }
+        Self { status, code: code.to_owned(), title: title.to_owned(), detail: detail.into(), faults: Vec::new() }
     }
 
     /// The text to show to a user: the detail, or the title if there is none.
     pub fn message(&self) -> &str {
-        if self.detail.is_empty() {
-            &self.title
-        } else {
-            &self.detail
-        }
+        if self.detail.is_empty() { &self.title } else { &self.detail }
     }
 }
 

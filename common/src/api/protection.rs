@@ -43,23 +43,19 @@ pub const END: Endpoint<ApplicationId, NoQuery, (), ()> = Endpoint::delete(
 .role(UserRole::Operator);
 
 /// Return to a point.
-pub const RETURN: Endpoint<ApplicationId, NoQuery, Json<ReturnRequest>, Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/protection/return",
-        "return to a point",
-        "Give a protected application the definition and the data of a point",
-    )
-    .role(UserRole::Developer)
-    .answers(202)
-    .compared();
+pub const RETURN: Endpoint<ApplicationId, NoQuery, Json<ReturnRequest>, Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/protection/return",
+    "return to a point",
+    "Give a protected application the definition and the data of a point",
+)
+.role(UserRole::Developer)
+.answers(202)
+.compared();
 
 /// Replace the approvers.
-pub const SET_APPROVERS: Endpoint<(), NoQuery, Json<Approvers>, ()> = Endpoint::put(
-    "/v1/approvers",
-    "change the approvers",
-    "Replace the approvers of all protected applications",
-)
-.access(Access::Roles(&[Role::Pacemaker]));
+pub const SET_APPROVERS: Endpoint<(), NoQuery, Json<Approvers>, ()> =
+    Endpoint::put("/v1/approvers", "change the approvers", "Replace the approvers of all protected applications")
+        .access(Access::Roles(&[Role::Pacemaker]));
 
 /// List the requests that wait.
 pub const REQUESTS: Endpoint<(), NoQuery, (), Json<Vec<ApprovalView>>> = Endpoint::get(
@@ -71,12 +67,9 @@ pub const REQUESTS: Endpoint<(), NoQuery, (), Json<Vec<ApprovalView>>> = Endpoin
 .fresh();
 
 /// Approve a request. It takes the credentials of a login, because no token is enough.
-pub const APPROVE: Endpoint<u64, NoQuery, Json<LogInRequest>, ()> = Endpoint::post(
-    "/v1/approvals/{approval}",
-    "approve the request",
-    "Approve a request by logging in as an approver",
-)
-.access(Access::Public);
+pub const APPROVE: Endpoint<u64, NoQuery, Json<LogInRequest>, ()> =
+    Endpoint::post("/v1/approvals/{approval}", "approve the request", "Approve a request by logging in as an approver")
+        .access(Access::Public);
 
 /// Reject or withdraw a request.
 pub const REJECT: Endpoint<u64, NoQuery, (), ()> = Endpoint::delete(
@@ -168,12 +161,8 @@ impl ReturnPoint {
         let deleted = self.deleted.iter().map(|service| {
             format!("this point's data of `{service}` was deleted, so it is not restored. If the service itself was deleted, it comes back empty, and `pm service show` lists its remaining backups")
         });
-        let lacking = (!self.lacks.is_empty()).then(|| {
-            format!(
-                "the data of {} stays as it is, because the point lacks it",
-                quoted(&self.lacks)
-            )
-        });
+        let lacking = (!self.lacks.is_empty())
+            .then(|| format!("the data of {} stays as it is, because the point lacks it", quoted(&self.lacks)));
         rewound.into_iter().chain(deleted).chain(lacking).collect()
     }
 }
@@ -188,9 +177,7 @@ impl fmt::Display for ReturnPoint {
     /// Lists what it consists of.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let release = match self.release {
-            Some(number) if self.has_definition => {
-                Some(format!("release {number} with all settings"))
-            }
+            Some(number) if self.has_definition => Some(format!("release {number} with all settings")),
             Some(number) => Some(format!("release {number}")),
             None => self.has_definition.then(|| "all settings".to_owned()),
         };

@@ -10,21 +10,19 @@ use crate::rights::UserRole;
 use crate::time::Timestamp;
 
 /// Show the times that a service can be recovered to.
-pub const ARCHIVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<ArchiveView>> =
-    Endpoint::get(
-        "/v1/applications/{application}/services/{service}/archive",
-        "show the archive of the service",
-        "Show the times that a managed PostgreSQL can be recovered to, and its last recovery",
-    );
+pub const ARCHIVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<ArchiveView>> = Endpoint::get(
+    "/v1/applications/{application}/services/{service}/archive",
+    "show the archive of the service",
+    "Show the times that a managed PostgreSQL can be recovered to, and its last recovery",
+);
 
 /// Make a backup of the data that a service had at an earlier time.
-pub const RECOVER: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<RecoverRequest>, ()> =
-    Endpoint::put(
-        "/v1/applications/{application}/services/{service}/recovery",
-        "recover the service",
-        "Make a backup of the data that a managed PostgreSQL had at an earlier time; its archive shows the result",
-    )
-    .role(UserRole::Developer);
+pub const RECOVER: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<RecoverRequest>, ()> = Endpoint::put(
+    "/v1/applications/{application}/services/{service}/recovery",
+    "recover the service",
+    "Make a backup of the data that a managed PostgreSQL had at an earlier time; its archive shows the result",
+)
+.role(UserRole::Developer);
 
 /// A request to recover the data of an earlier time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -60,10 +58,7 @@ impl ArchiveView {
     /// True if the present moment can be recovered later.
     pub fn reaches_now(&self) -> bool {
         self.failure.is_none()
-            && self
-                .tested
-                .as_ref()
-                .is_none_or(|test| test.failure.is_none())
+            && self.tested.as_ref().is_none_or(|test| test.failure.is_none())
             && self.windows.last().is_some_and(|window| window.is_open)
     }
 }

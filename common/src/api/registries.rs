@@ -9,23 +9,19 @@ use crate::rights::UserRole;
 use crate::secret::Secret;
 
 /// List the registries of a workspace.
-pub const LIST: Endpoint<WorkspaceStub, NoQuery, (), Json<Vec<RegistryView>>> = Endpoint::get(
-    "/v1/workspaces/{workspace}/registries",
-    "list the registries",
-    "List the registries of a workspace",
-)
-.role(UserRole::Developer)
-.fresh();
+pub const LIST: Endpoint<WorkspaceStub, NoQuery, (), Json<Vec<RegistryView>>> =
+    Endpoint::get("/v1/workspaces/{workspace}/registries", "list the registries", "List the registries of a workspace")
+        .role(UserRole::Developer)
+        .fresh();
 
 /// Add a registry to a workspace, or replace its login.
-pub const ADD: Endpoint<WorkspaceStub, NoQuery, Json<NewRegistry>, Json<RegistryView>> =
-    Endpoint::post(
-        "/v1/workspaces/{workspace}/registries",
-        "add the registry",
-        "Add a registry to a workspace, or replace its login",
-    )
-    .answers(201)
-    .role(UserRole::Operator);
+pub const ADD: Endpoint<WorkspaceStub, NoQuery, Json<NewRegistry>, Json<RegistryView>> = Endpoint::post(
+    "/v1/workspaces/{workspace}/registries",
+    "add the registry",
+    "Add a registry to a workspace, or replace its login",
+)
+.answers(201)
+.role(UserRole::Operator);
 
 /// Remove a registry. Versions that were pulled from it keep working.
 pub const REMOVE: Endpoint<(WorkspaceStub, String), NoQuery, (), ()> = Endpoint::delete(
@@ -36,12 +32,9 @@ pub const REMOVE: Endpoint<(WorkspaceStub, String), NoQuery, (), ()> = Endpoint:
 .role(UserRole::Operator);
 
 /// Receive the webhook of a registry. It only makes applications with `auto_update` look for a newer image.
-pub const HOOK: Endpoint<(), NoQuery, Octets, Text> = Endpoint::post(
-    "/v1/registry-hook",
-    "receive the webhook",
-    "Receive the webhook of a registry",
-)
-.access(Access::Public);
+pub const HOOK: Endpoint<(), NoQuery, Octets, Text> =
+    Endpoint::post("/v1/registry-hook", "receive the webhook", "Receive the webhook of a registry")
+        .access(Access::Public);
 
 /// The request to add a registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

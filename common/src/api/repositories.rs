@@ -11,16 +11,15 @@ use crate::secret::Secret;
 use crate::time::Timestamp;
 
 /// Deploy an application from a repository after every push. The application need not exist yet.
-pub const CONNECT: Endpoint<(), NoQuery, Json<ConnectRepository>, Json<ConnectedRepository>> =
-    Endpoint::post(
-        "/v1/repositories",
-        "connect the repository",
-        "Deploy an application from a repository after every push",
-    )
-    .role(UserRole::Developer)
-    .anywhere()
-    .compared()
-    .waits_up_to(HOOK_TIMEOUT);
+pub const CONNECT: Endpoint<(), NoQuery, Json<ConnectRepository>, Json<ConnectedRepository>> = Endpoint::post(
+    "/v1/repositories",
+    "connect the repository",
+    "Deploy an application from a repository after every push",
+)
+.role(UserRole::Developer)
+.anywhere()
+.compared()
+.waits_up_to(HOOK_TIMEOUT);
 
 /// Replace the credentials of the repository, and nothing else.
 pub const RENEW: Endpoint<ApplicationId, NoQuery, Json<Keys>, ()> = Endpoint::put(

@@ -20,35 +20,32 @@ pub const VIEW: Endpoint<ApplicationId, NoQuery, (), Json<RulesView>> = Endpoint
 .fresh();
 
 /// Change a rule of an application.
-pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<RuleChange>, Json<RulesView>> =
-    Endpoint::post(
-        "/v1/applications/{application}/rules",
-        "change the rule",
-        "Change the access, maintenance or error pages of an application, and wait for the routers",
-    )
-    .role(UserRole::Developer)
-    .compared();
+pub const CHANGE: Endpoint<ApplicationId, NoQuery, Json<RuleChange>, Json<RulesView>> = Endpoint::post(
+    "/v1/applications/{application}/rules",
+    "change the rule",
+    "Change the access, maintenance or error pages of an application, and wait for the routers",
+)
+.role(UserRole::Developer)
+.compared();
 
 /// Give a release a share of the visitors.
-pub const SET_WEIGHT: Endpoint<ApplicationId, NoQuery, Json<Weight>, Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/weight",
-        "set the weight",
-        "Start a release, and send a share of the visitors to it",
-    )
-    .role(UserRole::Developer)
-    .compared();
+pub const SET_WEIGHT: Endpoint<ApplicationId, NoQuery, Json<Weight>, Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/weight",
+    "set the weight",
+    "Start a release, and send a share of the visitors to it",
+)
+.role(UserRole::Developer)
+.compared();
 
 /// Get a ticket for an application behind a login.
-pub const CREATE_TICKET: Endpoint<(), NoQuery, Json<EntryRequest>, Json<EntryTicket>> =
-    Endpoint::post(
-        "/v1/entry-tickets",
-        "sign in to the application",
-        "Get the URL that signs the caller's browser in to an application behind a login",
-    )
-    .key(false)
-    .role(UserRole::Viewer)
-    .anywhere();
+pub const CREATE_TICKET: Endpoint<(), NoQuery, Json<EntryRequest>, Json<EntryTicket>> = Endpoint::post(
+    "/v1/entry-tickets",
+    "sign in to the application",
+    "Get the URL that signs the caller's browser in to an application behind a login",
+)
+.key(false)
+.role(UserRole::Viewer)
+.anywhere();
 
 /// A change of one rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -33,21 +33,16 @@ pub const SESSION: Endpoint<(), NoQuery, Octets, Octets> = Endpoint::post(
 .key(false);
 
 /// Run a one-off command in the background, as a job whose log has the output.
-pub const START: Endpoint<ApplicationId, NoQuery, Json<StartRun>, Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/runs/detached",
-        "start the command",
-        "Run a one-off command in the background, as a job whose log has the output",
-    )
-    .role(UserRole::Developer);
+pub const START: Endpoint<ApplicationId, NoQuery, Json<StartRun>, Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/runs/detached",
+    "start the command",
+    "Run a one-off command in the background, as a job whose log has the output",
+)
+.role(UserRole::Developer);
 
 /// The same, served by a heart; the first frame is a [`HeartRun`].
-pub const HEART_RUN: Endpoint<(), NoQuery, Octets, Octets> = Endpoint::post(
-    "/v1/heart/runs",
-    "run the command",
-    "Run a one-off command in a new instance",
-)
-.waits();
+pub const HEART_RUN: Endpoint<(), NoQuery, Octets, Octets> =
+    Endpoint::post("/v1/heart/runs", "run the command", "Run a one-off command in a new instance").waits();
 
 /// A request to run a one-off command.
 #[serde_with::skip_serializing_none]
@@ -124,11 +119,7 @@ pub struct HeartRun {
     pub job: Option<JobId>,
     /// True if it runs `pm` itself with these arguments: in an empty sandbox that keeps its cache from one run to the
     /// next.
-    #[serde(
-        rename = "is_errand",
-        default,
-        skip_serializing_if = "std::ops::Not::not"
-    )]
+    #[serde(rename = "is_errand", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_delegated: bool,
 }
 
@@ -145,9 +136,6 @@ pub struct RunEnd {
 impl RunEnd {
     /// An end without an exit code, with the reason.
     pub fn failed(message: impl Into<String>) -> Self {
-        Self {
-            code: None,
-            message: Some(message.into()),
-        }
+        Self { code: None, message: Some(message.into()) }
     }
 }

@@ -7,13 +7,8 @@ use super::{Endpoint, Json, NoQuery};
 use crate::id::NodeId;
 
 /// List the runtimes that nodes offer.
-pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<RuntimeView>>> = Endpoint::get(
-    "/v1/runtimes",
-    "list the runtimes",
-    "List the runtimes that nodes offer",
-)
-.fresh()
-.anywhere();
+pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<RuntimeView>>> =
+    Endpoint::get("/v1/runtimes", "list the runtimes", "List the runtimes that nodes offer").fresh().anywhere();
 
 /// A version of a runtime, as named in manifests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -48,13 +43,12 @@ pub struct ToolVersions {
 }
 
 /// Install software on a node. The pacemaker passes the request on to [`INSTALL_HERE`].
-pub const INSTALL: Endpoint<NodeId, NoQuery, Json<InstallRequest>, Json<Installation>> =
-    Endpoint::post(
-        "/v1/nodes/{node}/runtimes",
-        "install software on the node",
-        "Install languages or database servers on a node; repeat the request until it has finished",
-    )
-    .waits();
+pub const INSTALL: Endpoint<NodeId, NoQuery, Json<InstallRequest>, Json<Installation>> = Endpoint::post(
+    "/v1/nodes/{node}/runtimes",
+    "install software on the node",
+    "Install languages or database servers on a node; repeat the request until it has finished",
+)
+.waits();
 
 /// The path at which a node installs software for a pacemaker.
 pub const INSTALL_HERE: &str = "/v1/node/runtimes";

@@ -5,9 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::{BackupReason, BackupSet, FileConsistency};
 use super::{Endpoint, JobStarted, Json, NoQuery, Octets};
-use crate::id::{
-    ApplicationId, ApplicationName, JobId, NodeId, PluginName, ServiceName, WorkspaceStub,
-};
+use crate::id::{ApplicationId, ApplicationName, JobId, NodeId, PluginName, ServiceName, WorkspaceStub};
 use crate::rights::UserRole;
 use crate::time::{Span, Timestamp};
 
@@ -19,47 +17,40 @@ pub const SIZES: Endpoint<ApplicationId, NoQuery, (), Json<Vec<ServiceSize>>> = 
 );
 
 /// Back up a service. `services` of the application shows when the backup is complete.
-pub const BACK_UP: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<OrderAccepted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/services/{service}/backups",
-        "back the service up",
-        "Back up a service; `services` of the application shows when the backup is complete",
-    )
-    .answers(202)
-    .role(UserRole::Developer);
-
-/// Restore a backup in place of the present data.
-pub const RESTORE: Endpoint<
-    (ApplicationId, ServiceName),
-    NoQuery,
-    Json<RestoreRequest>,
-    Json<OrderAccepted>,
-> = Endpoint::post(
-    "/v1/applications/{application}/services/{service}/restore",
-    "restore the service",
-    "Restore a backup in place of a service's present data; `services` of the application shows when that is done",
+pub const BACK_UP: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<OrderAccepted>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/backups",
+    "back the service up",
+    "Back up a service; `services` of the application shows when the backup is complete",
 )
 .answers(202)
 .role(UserRole::Developer);
 
-/// Download a backup in the form in which it is stored.
-pub const DOWNLOAD: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), Octets> =
-    Endpoint::get(
-        "/v1/applications/{application}/services/{service}/backups/{number}",
-        "download the backup",
-        "Download a backup of a service: SQL, the keys of a Redis, or a tar archive, compressed with gzip",
+/// Restore a backup in place of the present data.
+pub const RESTORE: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<RestoreRequest>, Json<OrderAccepted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/services/{service}/restore",
+        "restore the service",
+        "Restore a backup in place of a service's present data; `services` of the application shows when that is done",
     )
-    .waits()
+    .answers(202)
     .role(UserRole::Developer);
 
+/// Download a backup in the form in which it is stored.
+pub const DOWNLOAD: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), Octets> = Endpoint::get(
+    "/v1/applications/{application}/services/{service}/backups/{number}",
+    "download the backup",
+    "Download a backup of a service: SQL, the keys of a Redis, or a tar archive, compressed with gzip",
+)
+.waits()
+.role(UserRole::Developer);
+
 /// Delete a backup, or data that a restore or an import replaced.
-pub const DELETE_BACKUP: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> =
-    Endpoint::delete(
-        "/v1/applications/{application}/services/{service}/backups/{number}",
-        "delete the backup",
-        "Delete a backup of a service, or data that a restore or an import replaced",
-    )
-    .role(UserRole::Developer);
+pub const DELETE_BACKUP: Endpoint<(ApplicationId, ServiceName, u64), NoQuery, (), ()> = Endpoint::delete(
+    "/v1/applications/{application}/services/{service}/backups/{number}",
+    "delete the backup",
+    "Delete a backup of a service, or data that a restore or an import replaced",
+)
+.role(UserRole::Developer);
 
 /// Export what only the server's administrator can read.
 pub const EXPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Octets> = Endpoint::get(
@@ -82,27 +73,22 @@ pub const IMPORT: Endpoint<(ApplicationId, ServiceName), NoQuery, Octets, ()> = 
 .answers(200);
 
 /// Move a service to another node.
-pub const MOVE: Endpoint<
-    (ApplicationId, ServiceName),
-    NoQuery,
-    Json<MoveRequest>,
-    Json<OrderAccepted>,
-> = Endpoint::post(
-    "/v1/applications/{application}/services/{service}/move",
-    "move the service",
-    "Move a service's files or server to another node; it is unavailable meanwhile",
-)
-.answers(202)
-.role(UserRole::Operator);
+pub const MOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<MoveRequest>, Json<OrderAccepted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/services/{service}/move",
+        "move the service",
+        "Move a service's files or server to another node; it is unavailable meanwhile",
+    )
+    .answers(202)
+    .role(UserRole::Operator);
 
 /// Set how often backups are made, and how many are kept.
-pub const PLAN: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<PlanRequest>, ()> =
-    Endpoint::put(
-        "/v1/applications/{application}/services/{service}/plan",
-        "schedule backups of the service",
-        "Set how often a service is backed up, and how many backups are kept",
-    )
-    .role(UserRole::Developer);
+pub const PLAN: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<PlanRequest>, ()> = Endpoint::put(
+    "/v1/applications/{application}/services/{service}/plan",
+    "schedule backups of the service",
+    "Set how often a service is backed up, and how many backups are kept",
+)
+.role(UserRole::Developer);
 
 /// Change the password that the application uses for a service, with a new release.
 pub const ROTATE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobStarted>> =
@@ -121,33 +107,29 @@ pub const ADD: Endpoint<(), NoQuery, Json<ServiceRequest>, Json<ServiceAdded>> =
     "Add a service to an application whose manifest does not name it; the application need not exist yet",
 )
 .role(UserRole::Developer)
-.anywhere().compared();
-
-/// Add a service to a running application. It may belong to another application.
-pub const ATTACH: Endpoint<
-    (ApplicationId, ServiceName),
-    NoQuery,
-    Json<AttachRequest>,
-    Json<JobStarted>,
-> = Endpoint::put(
-    "/v1/applications/{application}/services/{service}",
-    "add the service",
-    "Add a service to an application whose manifest does not name it, with a new release",
-)
-.answers(202)
-.role(UserRole::Developer)
+.anywhere()
 .compared();
 
-/// Detach a service that was added by command, and keep its data.
-pub const DETACH: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobStarted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/services/{service}/detach",
-        "detach the service",
-        "Detach a service that was added by command, with a new release; its data is kept",
+/// Add a service to a running application. It may belong to another application.
+pub const ATTACH: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<AttachRequest>, Json<JobStarted>> =
+    Endpoint::put(
+        "/v1/applications/{application}/services/{service}",
+        "add the service",
+        "Add a service to an application whose manifest does not name it, with a new release",
     )
     .answers(202)
     .role(UserRole::Developer)
     .compared();
+
+/// Detach a service that was added by command, and keep its data.
+pub const DETACH: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<JobStarted>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/detach",
+    "detach the service",
+    "Detach a service that was added by command, with a new release; its data is kept",
+)
+.answers(202)
+.role(UserRole::Developer)
+.compared();
 
 /// Delete the data of a service that the application no longer uses.
 pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endpoint::delete(
@@ -159,13 +141,12 @@ pub const REMOVE: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endp
 .role(UserRole::Developer);
 
 /// The same without a final backup.
-pub const REMOVE_WITHOUT_BACKUP: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> =
-    Endpoint::post(
-        "/v1/applications/{application}/services/{service}/delete-without-backup",
-        "delete the service, keeping only its last backup",
-        "Delete a service's data without making a final backup; its last backup is kept for a week",
-    )
-    .role(UserRole::Developer);
+pub const REMOVE_WITHOUT_BACKUP: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/delete-without-backup",
+    "delete the service, keeping only its last backup",
+    "Delete a service's data without making a final backup; its last backup is kept for a week",
+)
+.role(UserRole::Developer);
 
 /// How much data a service has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -245,11 +226,7 @@ impl FailingBackup {
     /// The warning for users, with the command that makes a backup. `application` is the name with its options, as
     /// typed in that command.
     pub fn describe(&self, application: &str, now: Timestamp) -> String {
-        let Self {
-            service,
-            at,
-            failure,
-        } = self;
+        let Self { service, at, failure } = self;
         let ago = now.since(*at).rounded();
         let what = match failure {
             // `pm service show` has the complete message.
@@ -329,11 +306,7 @@ impl BackupView {
             return format!("the copy `{}`", copy.name);
         }
         if let Some(set) = self.set {
-            let purpose = if set.is_for_cluster {
-                ", for the cluster's backup"
-            } else {
-                ""
-            };
+            let purpose = if set.is_for_cluster { ", for the cluster's backup" } else { "" };
             return format!("set {}{purpose}", set.number);
         }
         match (self.occasion, self.expires, &self.by) {

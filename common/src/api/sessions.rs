@@ -13,35 +13,26 @@ use crate::time::Timestamp;
 use crate::user::UserName;
 
 /// Log in.
-pub const LOG_IN: Endpoint<(), NoQuery, Json<LogInRequest>, Json<SessionView>> = Endpoint::post(
-    "/v1/sessions",
-    "log in",
-    "Log in as a user",
-)
-.access(Access::Public)
-.answers(201)
-.or(&[
-    Reply {
-        status: 401,
-        meaning: "The name, password, code, invitation or ID token is not valid, or a code is missing.",
-        headers: &[],
-        content: Content::Problem,
-    },
-    Reply {
-        status: 429,
-        meaning: "There were too many failed attempts. `Retry-After` says how many seconds to wait.",
-        headers: &["retry-after"],
-        content: Content::Problem,
-    },
-]);
+pub const LOG_IN: Endpoint<(), NoQuery, Json<LogInRequest>, Json<SessionView>> =
+    Endpoint::post("/v1/sessions", "log in", "Log in as a user").access(Access::Public).answers(201).or(&[
+        Reply {
+            status: 401,
+            meaning: "The name, password, code, invitation or ID token is not valid, or a code is missing.",
+            headers: &[],
+            content: Content::Problem,
+        },
+        Reply {
+            status: 429,
+            meaning: "There were too many failed attempts. `Retry-After` says how many seconds to wait.",
+            headers: &["retry-after"],
+            content: Content::Problem,
+        },
+    ]);
 
 /// Log out: end the session of the token in the request.
-pub const LOG_OUT: Endpoint<(), NoQuery, (), ()> = Endpoint::delete(
-    "/v1/sessions/current",
-    "log out",
-    "Log out: end the session of the token in the request",
-)
-.access(Access::Known);
+pub const LOG_OUT: Endpoint<(), NoQuery, (), ()> =
+    Endpoint::delete("/v1/sessions/current", "log out", "Log out: end the session of the token in the request")
+        .access(Access::Known);
 
 /// Open the console, logged in, in a browser on the same machine.
 pub const OPEN_CONSOLE: Endpoint<(), NoQuery, (), Json<ConsoleOpened>> = Endpoint::post(

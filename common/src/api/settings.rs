@@ -7,9 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::applications::JobStarted;
 use super::{Endpoint, Json, NoQuery};
-use crate::id::{
-    ApplicationId, ApplicationName, InstanceTypeName, ServiceName, VersionNumber, WorkspaceStub,
-};
+use crate::id::{ApplicationId, ApplicationName, InstanceTypeName, ServiceName, VersionNumber, WorkspaceStub};
 use crate::rights::UserRole;
 use crate::secret::Secret;
 use crate::settings::VariableName;
@@ -24,34 +22,31 @@ pub const LIST: Endpoint<ApplicationId, SettingFilter, (), Json<Vec<SettingView>
 .fresh();
 
 /// List the variables that the manifest sets.
-pub const LIST_MANIFEST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<SettingView>>> =
-    Endpoint::get(
-        "/v1/applications/{application}/manifest-variables",
-        "list the manifest's variables",
-        "List the variables of the current manifest; those named like secrets without their values",
-    )
-    .role(UserRole::Developer)
-    .fresh();
+pub const LIST_MANIFEST: Endpoint<ApplicationId, NoQuery, (), Json<Vec<SettingView>>> = Endpoint::get(
+    "/v1/applications/{application}/manifest-variables",
+    "list the manifest's variables",
+    "List the variables of the current manifest; those named like secrets without their values",
+)
+.role(UserRole::Developer)
+.fresh();
 
 /// Change settings. A running application gets a new release of the current version, which restarts it.
-pub const CHANGE: Endpoint<(), NoQuery, Json<ChangeSettings>, Json<SettingsChanged>> =
-    Endpoint::post(
-        "/v1/settings",
-        "change the settings",
-        "Change the settings of an application, which need not exist yet",
-    )
-    .role(UserRole::Developer)
-    .anywhere()
-    .compared();
+pub const CHANGE: Endpoint<(), NoQuery, Json<ChangeSettings>, Json<SettingsChanged>> = Endpoint::post(
+    "/v1/settings",
+    "change the settings",
+    "Change the settings of an application, which need not exist yet",
+)
+.role(UserRole::Developer)
+.anywhere()
+.compared();
 
 /// Read one variable, even a secret.
-pub const REVEAL: Endpoint<ApplicationId, NoQuery, Json<RevealRequest>, Json<RevealedVariable>> =
-    Endpoint::post(
-        "/v1/applications/{application}/revealed-variables",
-        "read the variable",
-        "Read the value of one variable, even a secret; the audit log records this",
-    )
-    .role(UserRole::Developer);
+pub const REVEAL: Endpoint<ApplicationId, NoQuery, Json<RevealRequest>, Json<RevealedVariable>> = Endpoint::post(
+    "/v1/applications/{application}/revealed-variables",
+    "read the variable",
+    "Read the value of one variable, even a secret; the audit log records this",
+)
+.role(UserRole::Developer);
 
 /// A request to read a variable.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -152,10 +147,7 @@ impl SettingView {
     /// The service that it comes from. Pacemakers before protocol version 6 name that only in `source`.
     pub fn service_name(&self) -> Option<&str> {
         let released = || self.source.as_deref()?.strip_prefix("service ");
-        self.service
-            .as_ref()
-            .map(ServiceName::as_str)
-            .or_else(released)
+        self.service.as_ref().map(ServiceName::as_str).or_else(released)
     }
     /// The variable's source, and whether a setting among `all` overrides it.
     pub fn describe_source(&self, all: &[Self]) -> String {
@@ -174,10 +166,7 @@ impl SettingView {
 
 /// A warning for each service that settings override, with the command that undoes it. `application` is the name with
 /// its options, as typed in that command.
-pub fn describe_overrides(
-    overrides: &BTreeMap<VariableName, ServiceName>,
-    application: &str,
-) -> Vec<String> {
+pub fn describe_overrides(overrides: &BTreeMap<VariableName, ServiceName>, application: &str) -> Vec<String> {
     let mut services: BTreeMap<&ServiceName, Vec<&str>> = BTreeMap::new();
     for (variable, service) in overrides {
         services.entry(service).or_default().push(variable.as_str());

@@ -9,13 +9,10 @@ use crate::time::Timestamp;
 use crate::user::UserName;
 
 /// List your keys; administrators see all.
-pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<SshKeyView>>> = Endpoint::get(
-    "/v1/ssh-keys",
-    "list the SSH keys",
-    "List your SSH keys; administrators see those of all users",
-)
-.access(Access::Known)
-.fresh();
+pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<SshKeyView>>> =
+    Endpoint::get("/v1/ssh-keys", "list the SSH keys", "List your SSH keys; administrators see those of all users")
+        .access(Access::Known)
+        .fresh();
 
 /// Add a key.
 pub const ADD: Endpoint<(), NoQuery, Json<NewSshKey>, Json<SshKeyView>> = Endpoint::post(
@@ -27,12 +24,9 @@ pub const ADD: Endpoint<(), NoQuery, Json<NewSshKey>, Json<SshKeyView>> = Endpoi
 .answers(201);
 
 /// Remove a key.
-pub const REMOVE: Endpoint<TokenId, NoQuery, (), ()> = Endpoint::delete(
-    "/v1/ssh-keys/{key}",
-    "remove the SSH key",
-    "Remove an SSH key, and end its connections",
-)
-.access(Access::Known);
+pub const REMOVE: Endpoint<TokenId, NoQuery, (), ()> =
+    Endpoint::delete("/v1/ssh-keys/{key}", "remove the SSH key", "Remove an SSH key, and end its connections")
+        .access(Access::Known);
 
 /// The verb of `pm` that runs the command of an SSH session.
 pub const SESSION_VERB: &str = "ssh-session";

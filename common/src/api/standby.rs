@@ -22,23 +22,21 @@ pub const SET: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<StandbyReque
 .role(UserRole::Developer);
 
 /// Continue with the asynchronous standby of a service whose machine is down.
-pub const TAKE_OVER: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<OrderAccepted>> =
-    Endpoint::post(
-        "/v1/applications/{application}/services/{service}/takeover",
-        "let the standby of the service take over",
-        "Continue with the standby's copy of a service whose machine is down; later writes are missing",
-    )
-    .answers(202)
-    .role(UserRole::Operator);
+pub const TAKE_OVER: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<OrderAccepted>> = Endpoint::post(
+    "/v1/applications/{application}/services/{service}/takeover",
+    "let the standby of the service take over",
+    "Continue with the standby's copy of a service whose machine is down; later writes are missing",
+)
+.answers(202)
+.role(UserRole::Operator);
 
 /// Show the sessions of a database. The text of queries may contain data, so viewers cannot read it.
-pub const ACTIVITY: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<DatabaseActivity>> =
-    Endpoint::get(
-        "/v1/applications/{application}/services/{service}/activity",
-        "inspect the service",
-        "Show the connections, locks, costliest queries, largest tables and replication lag of a database",
-    )
-    .role(UserRole::Developer);
+pub const ACTIVITY: Endpoint<(ApplicationId, ServiceName), NoQuery, (), Json<DatabaseActivity>> = Endpoint::get(
+    "/v1/applications/{application}/services/{service}/activity",
+    "inspect the service",
+    "Show the connections, locks, costliest queries, largest tables and replication lag of a database",
+)
+.role(UserRole::Developer);
 
 /// A request to add or remove a standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -105,8 +103,7 @@ impl DatabaseActivity {
     pub fn unblocking_statement(&self) -> Option<String> {
         let sessions = || self.slow.iter();
         let blocker = sessions().find(|session| {
-            session.blocked_by.is_empty()
-                && sessions().any(|other| other.blocked_by.contains(&session.process))
+            session.blocked_by.is_empty() && sessions().any(|other| other.blocked_by.contains(&session.process))
         })?;
         Some(format!("SELECT pg_terminate_backend({});", blocker.process))
     }
@@ -127,11 +124,7 @@ impl DatabaseActivity {
         for cost in &self.queries {
             let is_slow = cost.total.0 >= SLOW_MEAN.0.saturating_mul(cost.calls);
             if is_slow || scanned.iter().any(|table| cost.names(table)) {
-                lines.push(format!(
-                    "so far, a query has taken {}: {}",
-                    cost.describe(),
-                    cost.query
-                ));
+                lines.push(format!("so far, a query has taken {}: {}", cost.describe(), cost.query));
             }
         }
         // Backups scan tables too, so scans alone mean nothing.
@@ -187,9 +180,9 @@ impl TableUsage {
         let noun = if self.rows == 1 { "row" } else { "rows" };
         let size = format!("{}, about {} {noun}", ByteSize(self.bytes), self.rows);
         match self.full_scans {
-            Some(scans) => format!(
-                "{size}; {scans} full scans so far suggest a missing index, unless you have added it since"
-            ),
+            Some(scans) => {
+                format!("{size}; {scans} full scans so far suggest a missing index, unless you have added it since")
+            }
             None => size,
         }
     }
@@ -221,11 +214,7 @@ impl SlowSession {
         } else {
             "been running a query".to_owned()
         };
-        format!(
-            "process {} has {action} for {}",
-            self.process,
-            self.duration.rounded()
-        )
+        format!("process {} has {action} for {}", self.process, self.duration.rounded())
     }
 }
 
@@ -250,9 +239,6 @@ mod tests {
 
         let activity: DatabaseActivity = serde_json::from_str(json).unwrap();
 
-        assert_eq!(
-            activity.findings(),
-            ["so far, a query has taken 6s in all (20 × 300ms): slow"]
-        );
+        assert_eq!(activity.findings(), ["so far, a query has taken 6s in all (20 × 300ms): slow"]);
     }
 }

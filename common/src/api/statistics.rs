@@ -4,10 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, Json, Octets};
-use crate::id::{
-    ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, VersionNumber,
-    WorkspaceStub,
-};
+use crate::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, VersionNumber, WorkspaceStub};
 use crate::time::{Span, Timestamp};
 
 /// Read the metrics of applications.
@@ -26,11 +23,8 @@ pub const NODES: Endpoint<(), StatisticsQuery, (), Json<NodeStatistics>> = Endpo
 );
 
 /// Read the metrics of one node, which serves them itself as a [`Record`](crate::statistics::Record).
-pub const QUERY_NODE: Endpoint<(), Question, (), Octets> = Endpoint::get(
-    "/v1/node/statistics",
-    "read the statistics of a node",
-    "Read the metrics that a node has recorded",
-);
+pub const QUERY_NODE: Endpoint<(), Question, (), Octets> =
+    Endpoint::get("/v1/node/statistics", "read the statistics of a node", "Read the metrics that a node has recorded");
 
 /// The longest period, in seconds: 31 days, by the minute. Metrics by the second are kept for an hour.
 pub const STATISTICS_MAX_SECONDS: u64 = 31 * 24 * 3600;
@@ -54,9 +48,7 @@ pub struct StatisticsQuery {
 }
 
 /// What each series stands for.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "SeriesOf")]
 pub enum SeriesGrouping {

@@ -44,21 +44,15 @@ impl JobStory {
     pub fn shorten(&mut self) {
         let (mut left, mut is_shortened) = (STORY_MAX_BYTES, false);
         let mut fits = |texts: [&str; 2]| {
-            let bytes = texts
-                .iter()
-                .map(|text| text.len())
-                .fold(ITEM_BYTES, usize::saturating_add);
+            let bytes = texts.iter().map(|text| text.len()).fold(ITEM_BYTES, usize::saturating_add);
             let rest = left.checked_sub(bytes);
             left = rest.unwrap_or(left);
             is_shortened |= rest.is_none();
             rest.is_some()
         };
         for is_warning in [true, false] {
-            self.comparison.retain(|effect| {
-                effect.risk.is_some() != is_warning || fits([&effect.name, &effect.text])
-            });
-            self.first_steps
-                .take_if(|steps| is_warning && !fits([steps, ""]));
+            self.comparison.retain(|effect| effect.risk.is_some() != is_warning || fits([&effect.name, &effect.text]));
+            self.first_steps.take_if(|steps| is_warning && !fits([steps, ""]));
             self.plan.retain(|item| {
                 (item.kind == PlanItemKind::Warning) != is_warning
                     || fits([item.file.as_deref().unwrap_or_default(), &item.text])
@@ -84,19 +78,13 @@ mod tests {
     #[test]
     fn long_story_is_shortened_and_keeps_its_warnings() {
         let mut story = JobStory::default();
-        story.plan.resize(
-            10_000,
-            PlanItem::conclusion("Procfile:1", "`web` runs `serve`"),
-        );
+        story.plan.resize(10_000, PlanItem::conclusion("Procfile:1", "`web` runs `serve`"));
         story.plan.push(PlanItem::warning("KEY is not set"));
 
         story.shorten();
 
         assert!(story.is_shortened && story.plan.len() < STORY_MAX_BYTES / ITEM_BYTES);
         assert_eq!(story.plan.first().unwrap().line, Some(1));
-        assert_eq!(
-            story.plan.last().unwrap().labeled(),
-            "warning: KEY is not set"
-        );
+        assert_eq!(story.plan.last().unwrap().labeled(), "warning: KEY is not set");
     }
 }

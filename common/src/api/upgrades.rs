@@ -10,27 +10,22 @@ use crate::rights::UserRole;
 use crate::time::Timestamp;
 
 /// Upgrade the managed server of a service.
-pub const UPGRADE: Endpoint<
-    (ApplicationId, ServiceName),
-    NoQuery,
-    Json<UpgradeRequest>,
-    Json<OrderAccepted>,
-> = Endpoint::post(
-    "/v1/applications/{application}/services/{service}/upgrade",
-    "upgrade the service",
-    "Upgrade a managed PostgreSQL to another version, or go back; without a standby, it is unavailable meanwhile",
-)
-.answers(202)
-.role(UserRole::Operator);
+pub const UPGRADE: Endpoint<(ApplicationId, ServiceName), NoQuery, Json<UpgradeRequest>, Json<OrderAccepted>> =
+    Endpoint::post(
+        "/v1/applications/{application}/services/{service}/upgrade",
+        "upgrade the service",
+        "Upgrade a managed PostgreSQL to another version, or go back; without a standby, it is unavailable meanwhile",
+    )
+    .answers(202)
+    .role(UserRole::Operator);
 
 /// Delete the data that upgrades have replaced, before its week is over.
-pub const DELETE_OLD_DATA: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> =
-    Endpoint::delete(
-        "/v1/applications/{application}/services/{service}/upgrade",
-        "delete the old data of the service",
-        "Delete the data that upgrades of a managed PostgreSQL have replaced",
-    )
-    .role(UserRole::Operator);
+pub const DELETE_OLD_DATA: Endpoint<(ApplicationId, ServiceName), NoQuery, (), ()> = Endpoint::delete(
+    "/v1/applications/{application}/services/{service}/upgrade",
+    "delete the old data of the service",
+    "Delete the data that upgrades of a managed PostgreSQL have replaced",
+)
+.role(UserRole::Operator);
 
 /// A request to upgrade a managed server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -59,9 +59,7 @@ impl Consumption {
     /// Adds another time or another part.
     pub fn add(&mut self, other: Self) {
         self.cpu_ms = self.cpu_ms.saturating_add(other.cpu_ms);
-        self.memory_kib_minutes = self
-            .memory_kib_minutes
-            .saturating_add(other.memory_kib_minutes);
+        self.memory_kib_minutes = self.memory_kib_minutes.saturating_add(other.memory_kib_minutes);
         self.disk_kib_minutes = self.disk_kib_minutes.saturating_add(other.disk_kib_minutes);
         self.requests = self.requests.saturating_add(other.requests);
     }

@@ -12,55 +12,34 @@ use crate::user::UserName;
 
 /// List the users.
 pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<UserView>>> =
-    Endpoint::get("/v1/people", "list the people", "List the users")
+    Endpoint::get("/v1/people", "list the people", "List the users").role(UserRole::Admin).fresh();
+
+/// Invite a user, or let one who lost the password choose a new one.
+pub const INVITE: Endpoint<(), NoQuery, Json<InviteUser>, Json<UserView>> =
+    Endpoint::post("/v1/people", "invite the user", "Invite a user, or let one choose a new password").answers(201);
+
+/// Remove a user, and end the user's sessions and running commands.
+pub const REMOVE: Endpoint<UserName, RemovalQuery, (), ()> =
+    Endpoint::delete("/v1/people/{person}", "remove the user", "Remove a user and end all sessions");
+
+/// Assign a role to a user or a group, or remove one.
+pub const SET_ROLE: Endpoint<(), NoQuery, Json<SetRole>, ()> =
+    Endpoint::put("/v1/roles", "change the role", "Assign a role to a user or a group, or remove one");
+
+/// List the groups that have roles.
+pub const GROUPS: Endpoint<(), NoQuery, (), Json<Vec<GroupView>>> =
+    Endpoint::get("/v1/groups", "list the groups", "List the provider's groups that have roles")
         .role(UserRole::Admin)
         .fresh();
 
-/// Invite a user, or let one who lost the password choose a new one.
-pub const INVITE: Endpoint<(), NoQuery, Json<InviteUser>, Json<UserView>> = Endpoint::post(
-    "/v1/people",
-    "invite the user",
-    "Invite a user, or let one choose a new password",
-)
-.answers(201);
-
-/// Remove a user, and end the user's sessions and running commands.
-pub const REMOVE: Endpoint<UserName, RemovalQuery, (), ()> = Endpoint::delete(
-    "/v1/people/{person}",
-    "remove the user",
-    "Remove a user and end all sessions",
-);
-
-/// Assign a role to a user or a group, or remove one.
-pub const SET_ROLE: Endpoint<(), NoQuery, Json<SetRole>, ()> = Endpoint::put(
-    "/v1/roles",
-    "change the role",
-    "Assign a role to a user or a group, or remove one",
-);
-
-/// List the groups that have roles.
-pub const GROUPS: Endpoint<(), NoQuery, (), Json<Vec<GroupView>>> = Endpoint::get(
-    "/v1/groups",
-    "list the groups",
-    "List the provider's groups that have roles",
-)
-.role(UserRole::Admin)
-.fresh();
-
 /// Choose the OpenID Connect provider for logins.
-pub const SET_PROVIDER: Endpoint<(), NoQuery, Json<ProviderView>, ()> = Endpoint::put(
-    "/v1/provider",
-    "change the provider",
-    "Choose the OpenID Connect provider for logins",
-);
+pub const SET_PROVIDER: Endpoint<(), NoQuery, Json<ProviderView>, ()> =
+    Endpoint::put("/v1/provider", "change the provider", "Choose the OpenID Connect provider for logins");
 
 /// Show the provider to anyone who wants to log in.
-pub const PROVIDER: Endpoint<(), NoQuery, (), Json<ProviderView>> = Endpoint::get(
-    "/v1/provider",
-    "look up the login provider",
-    "Show the OpenID Connect provider for logins",
-)
-.access(super::Access::Public);
+pub const PROVIDER: Endpoint<(), NoQuery, (), Json<ProviderView>> =
+    Endpoint::get("/v1/provider", "look up the login provider", "Show the OpenID Connect provider for logins")
+        .access(super::Access::Public);
 
 /// A request to invite a user.
 ///

@@ -14,22 +14,14 @@ use crate::settings::VariableName;
 use crate::workspace::{Workspace, WorkspaceLimits, WorkspacePolicy};
 
 /// List the workspaces.
-pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<Workspace>>> = Endpoint::get(
-    "/v1/workspaces",
-    "list the workspaces",
-    "List the workspaces",
-)
-.fresh()
-.anywhere();
+pub const LIST: Endpoint<(), NoQuery, (), Json<Vec<Workspace>>> =
+    Endpoint::get("/v1/workspaces", "list the workspaces", "List the workspaces").fresh().anywhere();
 
 /// Create a workspace.
-pub const CREATE: Endpoint<(), NoQuery, Json<CreateWorkspace>, Json<Workspace>> = Endpoint::post(
-    "/v1/workspaces",
-    "create the workspace",
-    "Create a workspace",
-)
-.answers(201)
-.role(UserRole::Operator);
+pub const CREATE: Endpoint<(), NoQuery, Json<CreateWorkspace>, Json<Workspace>> =
+    Endpoint::post("/v1/workspaces", "create the workspace", "Create a workspace")
+        .answers(201)
+        .role(UserRole::Operator);
 
 /// Delete a workspace that has no applications.
 pub const DELETE: Endpoint<WorkspaceStub, NoQuery, (), ()> = Endpoint::delete(

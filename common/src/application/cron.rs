@@ -45,9 +45,7 @@ pub struct CronSpec {
 }
 
 /// The HTTP method of a cron's request.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "UPPERCASE")]
 #[derive(Display)]
 #[display("{}", self.as_str())]
@@ -81,9 +79,7 @@ impl CronMethod {
 }
 
 /// What happens if a cron is due while it is still running.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Overlap {
     /// Both runs continue.
@@ -95,9 +91,7 @@ pub enum Overlap {
 }
 
 /// What happens to runs that were missed because the cluster had no leader.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MissedPolicy {
     /// They are recorded as skipped; the default.
@@ -107,9 +101,7 @@ pub enum MissedPolicy {
 }
 
 /// Identifies a cron of an application, whichever version is current. Its text is `TYPE/NAME`.
-#[derive(
-    Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 #[derive(Display)]
 #[display("{instance_type}/{name}")]
@@ -125,10 +117,7 @@ impl FromStr for CronKey {
 
     fn from_str(text: &str) -> Result<Self, NameError> {
         let (instance_type, name) = text.split_once('/').unwrap_or((text, ""));
-        Ok(Self {
-            instance_type: InstanceTypeName::parse(instance_type)?,
-            name: CronName::parse(name)?,
-        })
+        Ok(Self { instance_type: InstanceTypeName::parse(instance_type)?, name: CronName::parse(name)? })
     }
 }
 
@@ -159,10 +148,7 @@ mod tests {
     #[test]
     fn methods_are_written_as_in_http() {
         for method in [CronMethod::Get, CronMethod::Head, CronMethod::Delete] {
-            assert_eq!(
-                serde_json::to_value(method).unwrap(),
-                serde_json::Value::from(method.as_str())
-            );
+            assert_eq!(serde_json::to_value(method).unwrap(), serde_json::Value::from(method.as_str()));
         }
     }
 }

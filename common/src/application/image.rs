@@ -26,9 +26,7 @@ use crate::time::Span;
 
 pub use config::{HealthCommand, ImageConfig, is_http_port};
 pub use container::{ContainerSpec, Readiness, RestartPolicy};
-pub use registry::{
-    DOCKER_HUB, REGISTRY_PREFIX, RegistryAccess, is_reference, registry_name, repository,
-};
+pub use registry::{DOCKER_HUB, REGISTRY_PREFIX, RegistryAccess, is_reference, registry_name, repository};
 pub use volume::{VOLUMES, VOLUMES_MAX, Volume, absolute_path, is_disposable};
 
 /// The key of notices about images in the response to a deployment.
@@ -158,18 +156,11 @@ impl ImageSource {
     pub fn key(&self) -> String {
         let text = match self {
             Self::Registry { reference, .. } => serde_json::json!([reference]),
-            Self::Dockerfile {
-                context,
-                file,
-                target,
-                arguments,
-            } => serde_json::json!([context, file, target, arguments]),
+            Self::Dockerfile { context, file, target, arguments } => {
+                serde_json::json!([context, file, target, arguments])
+            }
         };
-        Digest::of(text.to_string().as_bytes())
-            .as_str()
-            .chars()
-            .take(16)
-            .collect()
+        Digest::of(text.to_string().as_bytes()).as_str().chars().take(16).collect()
     }
 
     /// Its name in a registry, and its digest once it is pinned.
@@ -190,16 +181,10 @@ impl ImageSource {
 impl fmt::Display for ImageSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Registry {
-                reference,
-                digest: Some(digest),
-            } if !reference.contains('@') => {
+            Self::Registry { reference, digest: Some(digest) } if !reference.contains('@') => {
                 write!(f, "{reference} ({digest:.19})")
             }
-            Self::Registry {
-                reference: name, ..
-            }
-            | Self::Dockerfile { file: name, .. } => f.write_str(name),
+            Self::Registry { reference: name, .. } | Self::Dockerfile { file: name, .. } => f.write_str(name),
         }
     }
 }
@@ -209,10 +194,7 @@ impl RuntimeSpec {
     pub fn image(&self) -> Option<&ImageSpec> {
         match &self.program {
             Program::Image(image) => Some(image),
-            Program::Environment
-            | Program::Command { .. }
-            | Program::Static { .. }
-            | Program::Unsupported => None,
+            Program::Environment | Program::Command { .. } | Program::Static { .. } | Program::Unsupported => None,
         }
     }
 }
@@ -220,9 +202,7 @@ impl RuntimeSpec {
 impl InstanceTypeSpec {
     /// True if its instances get their own network, on nodes that support that.
     pub fn wants_network(&self) -> bool {
-        self.runtime.image().is_some()
-            || self.sandbox.port.is_some()
-            || self.sandbox.has_own_network
+        self.runtime.image().is_some() || self.sandbox.port.is_some() || self.sandbox.has_own_network
     }
 
     /// The name of its image in a registry.
@@ -242,9 +222,7 @@ impl InstanceTypeSpec {
     /// Takes the volumes and the port of the same type in another release, and its digest if the tag is the same.
     pub fn pin_like(&mut self, other: &Self) {
         let is_same = self.image_reference() == other.image_reference();
-        let (Program::Image(image), Some(pinned)) =
-            (&mut self.runtime.program, other.runtime.image())
-        else {
+        let (Program::Image(image), Some(pinned)) = (&mut self.runtime.program, other.runtime.image()) else {
             return;
         };
         if is_same {
@@ -264,9 +242,7 @@ impl InstanceTypeSpec {
             *digest = Some(resolved.to_owned());
         }
         let unlisted = image.unlisted_volumes(config);
-        let volumes = unlisted
-            .iter()
-            .filter_map(|path| Volume::parse(path, &self.name));
+        let volumes = unlisted.iter().filter_map(|path| Volume::parse(path, &self.name));
         image.volumes.extend(volumes);
         let exposed = self.sandbox.port.or_else(|| config.port());
         self.standalone |= self.sandbox.is_private && exposed.is_none();
@@ -277,9 +253,7 @@ impl InstanceTypeSpec {
 impl VersionSpec {
     /// The images of its types.
     pub fn images(&self) -> impl Iterator<Item = &ImageSpec> {
-        self.instance_types
-            .iter()
-            .filter_map(|one| one.runtime.image())
+        self.instance_types.iter().filter_map(|one| one.runtime.image())
     }
 
     /// The images that its build pulls or builds, each once.
@@ -289,16 +263,10 @@ impl VersionSpec {
 
     /// The abilities that a node needs to build it.
     pub fn build_capabilities(&self) -> impl Iterator<Item = Capability> {
-        let has_apt = self
-            .prepare
-            .as_ref()
-            .is_some_and(|prepare| !prepare.apt.is_empty());
+        let has_apt = self.prepare.as_ref().is_some_and(|prepare| !prepare.apt.is_empty());
         [
             (self.images().next().is_some(), Capability::Images),
-            (
-                self.images().any(|image| image.source.is_built()),
-                Capability::Dockerfiles,
-            ),
+            (self.images().any(|image| image.source.is_built()), Capability::Dockerfiles),
             (has_apt, Capability::Apt),
         ]
         .into_iter()

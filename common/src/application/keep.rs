@@ -56,8 +56,7 @@ pub const PATHS_MAX: usize = 64;
 const PATH_MAX_BYTES: usize = 255;
 
 /// The cost of keeping files, for notices.
-pub const COST_NOTICE: &str =
-    "all instances run on one machine, and requests wait during each deployment";
+pub const COST_NOTICE: &str = "all instances run on one machine, and requests wait during each deployment";
 
 /// A path below the application's directory, without `.`, `..` or a leading slash; or an absolute one in an image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema, Display, Into)]
@@ -79,9 +78,7 @@ pub enum KeepError {
     Backslash,
     #[error("these look like several paths: list them one by one")]
     Several,
-    #[error(
-        "a path can have at most {PATH_MAX_BYTES} bytes, no control characters, and no spaces around `/`"
-    )]
+    #[error("a path can have at most {PATH_MAX_BYTES} bytes, no control characters, and no spaces around `/`")]
     Unusable,
     #[error("the name `{STAGE}` is reserved")]
     Reserved,
@@ -91,9 +88,7 @@ pub enum KeepError {
     NameTaken,
     #[error("`filesystemlinker` links `{0}`: keep exactly this path, or one outside of it")]
     Linked(String),
-    #[error(
-        "an image keeps directories by their absolute paths, such as `/srv`: not `/`, `/dev`, `/proc` or `/sys`"
-    )]
+    #[error("an image keeps directories by their absolute paths, such as `/srv`: not `/`, `/dev`, `/proc` or `/sys`")]
     NotInImage,
     #[error(
         "no instance is known to have written a file `{0}`: run `pm keep` once it exists, or add a slash if it is a directory"
@@ -155,10 +150,7 @@ impl KeptPath {
             return Err(KeepError::Pattern);
         }
         let path = Self(absolute_path(text).ok_or(KeepError::NotInImage)?);
-        if ["/dev", "/proc", "/sys"]
-            .iter()
-            .any(|one| path.path().starts_with(one))
-        {
+        if ["/dev", "/proc", "/sys"].iter().any(|one| path.path().starts_with(one)) {
             Err(KeepError::NotInImage)
         } else if path.is_directory() {
             Ok(path)
@@ -196,9 +188,7 @@ impl KeptPath {
 
     /// True for a file with the name of an SQLite database.
     pub fn is_database(&self) -> bool {
-        SQLITE_EXTENSIONS
-            .iter()
-            .any(|ending| self.0.ends_with(ending))
+        SQLITE_EXTENSIONS.iter().any(|ending| self.0.ends_with(ending))
     }
 
     /// The feature that a cluster needs to keep it.
@@ -258,11 +248,7 @@ impl<'de> Deserialize<'de> for KeptPath {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let stored = String::deserialize(deserializer)?;
         let text = stored.trim_end_matches(FILE_MARK);
-        let path = if text.starts_with('/') {
-            Self::found_in_image(text)
-        } else {
-            Self::parse(text, HOME)
-        };
+        let path = if text.starts_with('/') { Self::found_in_image(text) } else { Self::parse(text, HOME) };
         let path = path.map_err(serde::de::Error::custom)?;
         Ok(if text == stored { path } else { path.to_file() })
     }
@@ -280,10 +266,7 @@ pub fn describe_found(paths: &[KeptPath], instead_of: &[KeptPath]) -> String {
     if instead_of.is_empty() {
         format!("keeping {paths}, where the application stores data")
     } else {
-        format!(
-            "keeping {paths}, which the application has created, instead of {}",
-            describe(instead_of)
-        )
+        format!("keeping {paths}, which the application has created, instead of {}", describe(instead_of))
     }
 }
 
@@ -313,9 +296,7 @@ impl VersionSpec {
     /// The paths that a node has found, without those that are already kept, or cannot be.
     pub fn unkept_among(&self, found: &BTreeSet<String>) -> Vec<KeptPath> {
         let paths = found.iter().filter_map(|text| {
-            let in_image = text
-                .starts_with('/')
-                .then(|| KeptPath::found_in_image(text));
+            let in_image = text.starts_with('/').then(|| KeptPath::found_in_image(text));
             in_image.unwrap_or_else(|| self.parse_kept_path(text)).ok()
         });
         paths.filter(|path| !path.is_in(&self.keep)).collect()
@@ -328,11 +309,7 @@ impl VersionSpec {
             return self.images().any(|image| image.has_volume_for(written));
         }
         let has_package = self.images().count() < self.instance_types.len();
-        has_package
-            && self
-                .keep
-                .iter()
-                .any(|kept| written.starts_with(kept.path()))
+        has_package && self.keep.iter().any(|kept| written.starts_with(kept.path()))
     }
 
     /// Keeps more paths, and adds the service that stores them. If it is the first directory, all types become
@@ -367,9 +344,7 @@ impl VersionSpec {
         self.keep.retain(|known| known.path() != path.path());
         for spec in &mut self.instance_types {
             if let Program::Image(image) = &mut spec.runtime.program {
-                image
-                    .volumes
-                    .retain(|volume| Path::new(&volume.path) != path.path());
+                image.volumes.retain(|volume| Path::new(&volume.path) != path.path());
             }
         }
     }

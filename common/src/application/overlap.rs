@@ -22,9 +22,7 @@ pub enum Overlap {
 impl VersionSpec {
     /// True if its releases overlap only because it keeps nothing but uploads.
     pub fn overlaps_on_uploads(&self) -> bool {
-        self.instance_types
-            .iter()
-            .any(|one| one.overlap == Some(Overlap::OnUploads))
+        self.instance_types.iter().any(|one| one.overlap == Some(Overlap::OnUploads))
     }
 
     /// Lets the types without an `exclusive` key overlap, if only uploads are kept.

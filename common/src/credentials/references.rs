@@ -65,15 +65,12 @@ pub fn describe_unknown(value: &str, services: &ServiceCredentials) -> Option<St
         let Some(credentials) = services.get(service) else {
             let names: Vec<&str> = services.keys().map(String::as_str).collect();
             let names = join_or(&names, ", ", "none");
-            return Some(format!(
-                "the unknown service `{service}` (known services: {names})"
-            ));
+            return Some(format!("the unknown service `{service}` (known services: {names})"));
         };
         let keys = credentials.reveal().as_object()?.keys().map(String::as_str);
         let keys: Vec<&str> = keys.filter(|known| *known != FORWARDED).collect();
         let names = keys.join(", ");
-        (!keys.contains(&key))
-            .then(|| format!("the unknown key `{key}` of `{service}` (known keys: {names})"))
+        (!keys.contains(&key)).then(|| format!("the unknown key `{key}` of `{service}` (known keys: {names})"))
     })
 }
 
@@ -118,9 +115,7 @@ pub fn resolve_services(
                 return None;
             };
             let credential: &Value = services.get(service)?.reveal().get(key)?;
-            let text = credential
-                .as_str()
-                .map_or_else(|| credential.to_string(), str::to_owned);
+            let text = credential.as_str().map_or_else(|| credential.to_string(), str::to_owned);
             let masked = texts_to_mask("PM_SERVICES", &json!({ key: credential }).to_string());
             if !masked.is_empty() || passwords.iter().any(|password| text.contains(password)) {
                 secrets.insert(name.clone());
@@ -150,9 +145,7 @@ fn substitute(value: &str, mut value_of: impl FnMut(Reference<'_>) -> Option<Str
 
 /// True if a value looks like a secret, and that secret is more than a reference.
 pub fn reveals_secret(name: &str, value: &str) -> bool {
-    let is_literal = |text: &String| {
-        !has_reference(value) || value.contains(text.as_str()) && !text.contains("${{")
-    };
+    let is_literal = |text: &String| !has_reference(value) || value.contains(text.as_str()) && !text.contains("${{");
     texts_to_mask(name, value).iter().any(is_literal)
 }
 
@@ -173,20 +166,13 @@ mod tests {
 
     #[test]
     fn references_are_resolved_and_other_text_stays_literal() {
-        let urls = BTreeMap::from(["api", "web"].map(|name| {
-            (
-                InstanceTypeName::parse(name).unwrap(),
-                format!("https://{name}.test:8443/"),
-            )
-        }));
+        let urls = BTreeMap::from(
+            ["api", "web"].map(|name| (InstanceTypeName::parse(name).unwrap(), format!("https://{name}.test:8443/"))),
+        );
         let literal = "$A ${B} ${{app.name}} ${{services.other.url}} ${{app.url";
         for (value, expected, is_secret) in [
             ("${{app.url}}/in", "https://web.test:8443/in", false),
-            (
-                "${{ app.hostname }}:${{services.db.port}}",
-                "web.test:5432",
-                false,
-            ),
+            ("${{ app.hostname }}:${{services.db.port}}", "web.test:5432", false),
             ("${{types.api.url}}", "https://api.test:8443", false),
             ("me:${{services.db.password}}", "me:pa$word", true),
             (literal, literal, false),
@@ -205,12 +191,7 @@ mod tests {
     fn secrets_stay_literal() {
         let mut env = variable("${{services.db.port}}");
 
-        resolve_services(
-            &mut env,
-            &mut BTreeSet::from(["A".to_owned()]),
-            &services(),
-            &[],
-        );
+        resolve_services(&mut env, &mut BTreeSet::from(["A".to_owned()]), &services(), &[]);
 
         assert_eq!(env, variable("${{services.db.port}}"));
     }

@@ -36,18 +36,14 @@ pub fn mark_templates(env: &mut BTreeMap<String, String>) {
 }
 
 pub(super) fn is_template(value: &str) -> bool {
-    value
-        .strip_prefix(MARKER)
-        .is_some_and(|rest| rest.starts_with(MARKER))
+    value.strip_prefix(MARKER).is_some_and(|rest| rest.starts_with(MARKER))
 }
 
 /// Removes the variables that [`mark_templates`] has marked, and returns their templates.
 pub fn take_templates(env: &mut BTreeMap<String, String>) -> BTreeMap<String, String> {
     let prefix = format!("{MARKER}{MARKER}");
     let marked = env.extract_if(.., |_, value| is_template(value));
-    marked
-        .map(|(name, value)| (name, value.replacen(&prefix, "", 1)))
-        .collect()
+    marked.map(|(name, value)| (name, value.replacen(&prefix, "", 1))).collect()
 }
 
 /// Fills in templates with the other variables. A variable that contains a secret becomes one.
@@ -60,14 +56,10 @@ pub fn fill_templates(
 ) {
     let is_own = |name: &String, _: &mut String| name.starts_with(OWN_PREFIX);
     // Without a `$`, a value was not marked, so it is its own template.
-    let own: Vec<_> = templates
-        .extract_if(.., is_own)
-        .chain(env.extract_if(.., is_own))
-        .collect();
+    let own: Vec<_> = templates.extract_if(.., is_own).chain(env.extract_if(.., is_own)).collect();
     let fill = |name: &String, template: &str, env: &BTreeMap<_, _>, secrets: &BTreeSet<_>| {
         let filled = interpolate(template, &|name| env.get(name).cloned());
-        let is_secret =
-            secrets.contains(name) || filled.used.iter().any(|one| secrets.contains(one));
+        let is_secret = secrets.contains(name) || filled.used.iter().any(|one| secrets.contains(one));
         (is_secret, filled)
     };
     let mut values = Vec::new();
@@ -123,9 +115,7 @@ mod tests {
 
     fn variables(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         let pairs = pairs.iter();
-        pairs
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect()
+        pairs.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
     #[test]
@@ -145,11 +135,7 @@ mod tests {
         let spec = crate::manifest::parse(&manifest).unwrap().spec;
         let mut env = variables(&[("URL", "db://me:${PASSWORD}@db")]);
         mark_templates(&mut env);
-        env.extend(variables(&[
-            ("PASSWORD", "p$w d"),
-            ("OTHER", "x"),
-            ("LEVEL", "debug"),
-        ]));
+        env.extend(variables(&[("PASSWORD", "p$w d"), ("OTHER", "x"), ("LEVEL", "debug")]));
         let mut secrets = BTreeSet::from(["PASSWORD".to_owned(), "OTHER".to_owned()]);
 
         let image = spec.images().next().unwrap();
@@ -160,22 +146,13 @@ mod tests {
 
     #[test]
     fn process_gets_only_its_own_variables_and_the_settings_of_its_type() {
-        let (mut env, secrets) = process(
-            "environment: {db.url: '${URL}', PORT: 5432, LEVEL: info, EMPTY: '${UNSET}', ABSENT: $UNSET}",
-        );
+        let (mut env, secrets) =
+            process("environment: {db.url: '${URL}', PORT: 5432, LEVEL: info, EMPTY: '${UNSET}', ABSENT: $UNSET}");
 
         env.retain(|name, _| !name.starts_with(VALUE_PREFIX));
-        let expected = [
-            ("db.url", "db://me:p$w d@db"),
-            ("PORT", "5432"),
-            ("LEVEL", "debug"),
-            ("EMPTY", ""),
-        ];
+        let expected = [("db.url", "db://me:p$w d@db"), ("PORT", "5432"), ("LEVEL", "debug"), ("EMPTY", "")];
         assert_eq!(env, variables(&expected));
-        assert_eq!(
-            Vec::from_iter(secrets),
-            ["PM_SETTING_PASSWORD", "PM_SETTING_URL", "db.url"]
-        );
+        assert_eq!(Vec::from_iter(secrets), ["PM_SETTING_PASSWORD", "PM_SETTING_URL", "db.url"]);
     }
 
     #[test]
@@ -190,17 +167,11 @@ mod tests {
     #[test]
     fn secret_in_a_command_stays_one_argument() {
         let (env, _) = process("environment: {}, launch_command: 'a ${PASSWORD}'");
-        let container = ContainerSpec {
-            environment: Some(BTreeMap::new()),
-            ..ContainerSpec::default()
-        };
+        let container = ContainerSpec { environment: Some(BTreeMap::new()), ..ContainerSpec::default() };
 
         let words = container.mark_arguments(vec!["-p${PASSWORD}".into(), "$$HOME".into()]);
 
-        let filled: Vec<_> = words
-            .iter()
-            .flat_map(|argument| fill_argument(argument, &env))
-            .collect();
+        let filled: Vec<_> = words.iter().flat_map(|argument| fill_argument(argument, &env)).collect();
         assert_eq!(filled, ["-pp$w d", "$HOME"]);
         assert_eq!(fill_argument("${PASSWORD}", &env), ["${PASSWORD}"]);
     }

@@ -44,11 +44,7 @@ impl Month {
     pub(super) fn from_index(index: i64) -> Self {
         let year = 1970 + index.div_euclid(12);
         let month = index.rem_euclid(12) + 1;
-        Self {
-            index,
-            first_day: day_number(year, month),
-            days: days_of_month(year, month),
-        }
+        Self { index, first_day: day_number(year, month), days: days_of_month(year, month) }
     }
 
     /// The day of the week on which the month begins; Sunday is 0.
@@ -98,16 +94,11 @@ fn date(day: i64) -> (i64, i64, i64) {
     let shifted = day + 719_468;
     let era = shifted.div_euclid(146_097);
     let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let shifted_month = (5 * day_of_year + 2) / 153;
     let day_of_month = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 {
-        shifted_month + 3
-    } else {
-        shifted_month - 9
-    };
+    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
     let year = year_of_era + era * 400 + i64::from(month <= 2);
     (year, month, day_of_month)
 }
@@ -133,20 +124,10 @@ mod tests {
         let mut day = -31;
         while expected.year() < 2410 {
             let month = Month::from_day(day);
-            assert_eq!(
-                date(day),
-                (
-                    expected.year().into(),
-                    expected.month().into(),
-                    expected.day().into()
-                )
-            );
+            assert_eq!(date(day), (expected.year().into(), expected.month().into(), expected.day().into()));
             assert_eq!(month, Month::from_index(month.index));
             assert_eq!(month.days, i64::from(expected.days_in_month()));
-            assert_eq!(
-                month.first_weekday(),
-                i64::from(expected.first_of_month().weekday().to_sunday_zero_offset())
-            );
+            assert_eq!(month.first_weekday(), i64::from(expected.first_of_month().weekday().to_sunday_zero_offset()));
             expected = expected.tomorrow().unwrap();
             day += 1;
         }
@@ -154,15 +135,9 @@ mod tests {
 
     #[test]
     fn calendar_ends_with_its_last_minute() {
-        assert_eq!(
-            date_time(LAST_MINUTE).map(|last| last.to_string()),
-            Some("9999-12-31T23:59:00".to_owned())
-        );
+        assert_eq!(date_time(LAST_MINUTE).map(|last| last.to_string()), Some("9999-12-31T23:59:00".to_owned()));
         assert_eq!(date_time(LAST_MINUTE + 1), None);
         assert_eq!(date_time(i64::MAX), None);
-        assert_eq!(
-            date_time(-1).map(|before| before.to_string()),
-            Some("1969-12-31T23:59:00".to_owned())
-        );
+        assert_eq!(date_time(-1).map(|before| before.to_string()), Some("1969-12-31T23:59:00".to_owned()));
     }
 }

@@ -57,12 +57,7 @@ const MINUTE: Field = Field {
 
 const FIELDS: [Field; 5] = [
     MINUTE,
-    Field {
-        name: "hour",
-        max: 23,
-        rule: "hours are 0 to 23",
-        ..MINUTE
-    },
+    Field { name: "hour", max: 23, rule: "hours are 0 to 23", ..MINUTE },
     Field {
         name: "day of month",
         min: 1,
@@ -76,9 +71,7 @@ const FIELDS: [Field; 5] = [
         min: 1,
         max: 12,
         rule: "months are 1 to 12",
-        names: &[
-            "JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC",
-        ],
+        names: &["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"],
         names_rule: "names of months are JAN to DEC",
         ..MINUTE
     },
@@ -105,11 +98,7 @@ impl Field {
     }
 
     fn fault(&self, found: &str, reason: impl Into<String>) -> ScheduleError {
-        ScheduleError::Field {
-            field: self.name,
-            found: found.to_owned(),
-            reason: reason.into(),
-        }
+        ScheduleError::Field { field: self.name, found: found.to_owned(), reason: reason.into() }
     }
 }
 
@@ -154,9 +143,7 @@ pub(super) fn parse(text: &str) -> Result<Pattern, ScheduleError> {
     let expanded = expand_nickname(text.trim())?;
     let fields: Vec<&str> = expanded.split_whitespace().collect();
     let Ok(fields) = <[&str; 5]>::try_from(fields.as_slice()) else {
-        return Err(ScheduleError::FieldCount {
-            found: fields.len(),
-        });
+        return Err(ScheduleError::FieldCount { found: fields.len() });
     };
     for (text, field) in fields.iter().zip(&FIELDS) {
         check::check(text, field)?;
@@ -182,11 +169,7 @@ fn read(fields: [&str; 5]) -> Result<Cron, CronError> {
             None => wrap::as_lists(text, field),
         })
         .collect();
-    CronParser::builder()
-        .seconds(Seconds::Disallowed)
-        .year(Year::Disallowed)
-        .build()
-        .parse(&plain.join(" "))
+    CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build().parse(&plain.join(" "))
 }
 
 /// croner accepts 7 as Sunday, except for the last Sunday of a month.
@@ -213,9 +196,7 @@ fn invalid_field(fields: [&str; 5]) -> ScheduleError {
             return field.fault(text, error.to_string());
         }
     }
-    ScheduleError::FieldCount {
-        found: fields.len(),
-    }
+    ScheduleError::FieldCount { found: fields.len() }
 }
 
 /// The nicknames that may replace the five fields.

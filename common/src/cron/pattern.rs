@@ -112,22 +112,11 @@ impl Days {
     fn next(&self, day: i64, month: Month) -> i64 {
         let end = month.end_day();
         let kind = usize::try_from((month.days - SHORTEST_MONTH) * 7 + month.first_weekday());
-        let days = kind
-            .ok()
-            .and_then(|kind| self.by_month.get(kind))
-            .copied()
-            .unwrap_or_default();
+        let days = kind.ok().and_then(|kind| self.by_month.get(kind)).copied().unwrap_or_default();
         let rest = days >> (day - month.first_day);
-        let listed = if rest == 0 {
-            end
-        } else {
-            day + i64::from(rest.trailing_zeros())
-        };
+        let listed = if rest == 0 { end } else { day + i64::from(rest.trailing_zeros()) };
         let counted = self.every.iter().flatten();
-        counted
-            .map(|period| Unit::Every(*period).next(day))
-            .fold(listed, i64::min)
-            .min(end)
+        counted.map(|period| Unit::Every(*period).next(day)).fold(listed, i64::min).min(end)
     }
 }
 
@@ -137,10 +126,7 @@ mod tests {
 
     #[test]
     fn units_find_the_first_value_that_matches() {
-        let quarters = Unit::Cycle {
-            mask: 1 | 1 << 15 | 1 << 30 | 1 << 45,
-            cycle: 60,
-        };
+        let quarters = Unit::Cycle { mask: 1 | 1 << 15 | 1 << 30 | 1 << 45, cycle: 60 };
         for (value, expected) in [(0, 0), (1, 15), (45, 45), (46, 60), (-1, 0), (-60, -60)] {
             assert_eq!(quarters.next(value), expected, "{value}");
         }

@@ -54,18 +54,12 @@ impl Zone {
     /// If the database has no such zone.
     pub fn parse(text: &str) -> Result<Self, ZoneError> {
         let time_zone = look_up(text).ok_or(ZoneError)?;
-        Ok(Self {
-            name: time_zone.iana_name().unwrap_or(text).to_owned(),
-            time_zone: Some(time_zone),
-        })
+        Ok(Self { name: time_zone.iana_name().unwrap_or(text).to_owned(), time_zone: Some(time_zone) })
     }
 
     /// UTC, which has no clock changes.
     pub fn utc() -> Self {
-        Self {
-            name: "UTC".to_owned(),
-            time_zone: Some(TimeZone::UTC),
-        }
+        Self { name: "UTC".to_owned(), time_zone: Some(TimeZone::UTC) }
     }
 
     /// The name as spelled in the database.
@@ -80,10 +74,7 @@ impl Zone {
 
     /// The names of all zones.
     pub fn names() -> impl Iterator<Item = String> {
-        let names: Vec<String> = TimeZoneDatabase::bundled()
-            .available()
-            .map(|name| name.as_str().to_owned())
-            .collect();
+        let names: Vec<String> = TimeZoneDatabase::bundled().available().map(|name| name.as_str().to_owned()).collect();
         names.into_iter()
     }
 
@@ -98,14 +89,8 @@ impl Zone {
     }
 
     fn local(&self, time: Timestamp, format: &str) -> String {
-        let zoned = self
-            .time_zone
-            .as_ref()
-            .and_then(|time_zone| Some(instant(time)?.to_zoned(time_zone.clone())));
-        zoned.map_or_else(
-            || time.to_string(),
-            |zoned| zoned.strftime(format).to_string(),
-        )
+        let zoned = self.time_zone.as_ref().and_then(|time_zone| Some(instant(time)?.to_zoned(time_zone.clone())));
+        zoned.map_or_else(|| time.to_string(), |zoned| zoned.strftime(format).to_string())
     }
 
     /// The first local minute that is due after `after`: everything that the clock has shown or skipped by then is

@@ -27,18 +27,12 @@ impl Forge {
             Self::GitHub => format!("{scheme}://{host}/api/v3/repos/{path}"),
             Self::Gitea => {
                 // It may be served below a path.
-                let root_length = path
-                    .rmatch_indices('/')
-                    .nth(1)
-                    .map_or(0, |(at, _)| at.saturating_add(1));
+                let root_length = path.rmatch_indices('/').nth(1).map_or(0, |(at, _)| at.saturating_add(1));
                 let (root, name) = path.split_at(root_length);
                 format!("{scheme}://{host}/{root}api/v1/repos/{name}")
             }
             // The project's path must be a single segment of the URL.
-            Self::GitLab => format!(
-                "{scheme}://{host}/api/v4/projects/{}",
-                path.replace('/', "%2F")
-            ),
+            Self::GitLab => format!("{scheme}://{host}/api/v4/projects/{}", path.replace('/', "%2F")),
         })
     }
 
@@ -79,10 +73,8 @@ impl Forge {
 
     /// The body that creates a webhook for pushes and pull requests.
     pub fn new_hook(self, url: &str, secret: &str) -> Value {
-        let (config, events) = (
-            json!({ "url": url, "content_type": "json", "secret": secret }),
-            ["push", "pull_request"],
-        );
+        let (config, events) =
+            (json!({ "url": url, "content_type": "json", "secret": secret }), ["push", "pull_request"]);
         match self {
             Self::GitHub => {
                 json!({ "name": "web", "active": true, "events": events, "config": config })

@@ -80,8 +80,8 @@ impl Checks {
             "skipped" | "manual" => {}
             "success" | "neutral" | "warning" => self.has_passed = true,
             _ if entry["allow_failure"] == true => self.has_passed = true,
-            "failure" | "failed" | "error" | "cancelled" | "canceled" | "timed_out"
-            | "action_required" | "stale" | "startup_failure" => self.failed.push(name),
+            "failure" | "failed" | "error" | "cancelled" | "canceled" | "timed_out" | "action_required" | "stale"
+            | "startup_failure" => self.failed.push(name),
             _ => self.pending.push(name),
         }
     }
@@ -133,10 +133,7 @@ mod tests {
     }
 
     fn passed() -> Checks {
-        Checks {
-            has_passed: true,
-            ..Checks::default()
-        }
+        Checks { has_passed: true, ..Checks::default() }
     }
 
     #[test]
@@ -168,24 +165,16 @@ mod tests {
         for (id, state) in [(1, "failure"), (1, "cancelled"), (3, "cancelled")] {
             let runs = [workflow(id, state), workflow(2, "success")];
 
-            assert_eq!(
-                Checks::from_lists(&runs, vec![check_run(id, state)]),
-                passed()
-            );
+            assert_eq!(Checks::from_lists(&runs, vec![check_run(id, state)]), passed());
         }
     }
 
     #[test]
     fn jobs_of_an_earlier_attempt_do_not_count() {
         let mut run = workflow(1, "success");
-        run.as_object_mut()
-            .unwrap()
-            .insert("run_attempt".into(), json!(2));
+        run.as_object_mut().unwrap().insert("run_attempt".into(), json!(2));
 
-        assert_eq!(
-            Checks::from_lists(&[run], vec![check_run(1, "cancelled")]),
-            passed()
-        );
+        assert_eq!(Checks::from_lists(&[run], vec![check_run(1, "cancelled")]), passed());
     }
 
     #[test]
@@ -209,44 +198,25 @@ mod tests {
     fn skipped_work_is_not_a_pass() {
         let pipeline = json!({ "id": 1, "status": "skipped" });
 
-        assert_eq!(
-            Checks::from_lists(&[pipeline], Vec::new()),
-            Checks::default()
-        );
-        assert_eq!(
-            Checks::from_lists(&[], vec![check_run(1, "skipped")]),
-            Checks::default()
-        );
+        assert_eq!(Checks::from_lists(&[pipeline], Vec::new()), Checks::default());
+        assert_eq!(Checks::from_lists(&[], vec![check_run(1, "skipped")]), Checks::default());
     }
 
     #[test]
     fn own_status_does_not_count_through_its_pipeline() {
         let pipeline = json!({ "id": 1, "status": "failed" });
-        let own =
-            json!({ "name": "paasmaker: shop in default", "status": "failed", "pipeline_id": 1 });
+        let own = json!({ "name": "paasmaker: shop in default", "status": "failed", "pipeline_id": 1 });
 
-        assert_eq!(
-            Checks::from_lists(&[pipeline], vec![own]),
-            Checks::default()
-        );
+        assert_eq!(Checks::from_lists(&[pipeline], vec![own]), Checks::default());
     }
 
     /// Y2
     #[test]
     fn workflow_that_does_not_test_the_commit_neither_passes_nor_fails_it() {
-        for event in [
-            "schedule",
-            "dynamic",
-            "issue_comment",
-            "workflow_run",
-            "workflow_dispatch",
-        ] {
+        for event in ["schedule", "dynamic", "issue_comment", "workflow_run", "workflow_dispatch"] {
             for state in ["success", "failure", "queued"] {
                 let mut unrelated = workflow(2, state);
-                unrelated
-                    .as_object_mut()
-                    .unwrap()
-                    .insert("event".into(), json!(event));
+                unrelated.as_object_mut().unwrap().insert("event".into(), json!(event));
                 let jobs = || vec![check_run(2, state)];
 
                 let alone = Checks::from_lists(&[unrelated.clone()], jobs());

@@ -36,10 +36,7 @@ fn pushes_name_their_branch() {
         "project": { "path_with_namespace": "acme/web/shop", "default_branch": "main" },
         "repository": { "name": "shop" },
     });
-    let push = |branch: &str, is_default| Event::Push {
-        branch: branch.to_owned(),
-        is_default,
-    };
+    let push = |branch: &str, is_default| Event::Push { branch: branch.to_owned(), is_default };
 
     assert_eq!(event(Forge::GitHub, "push", &github), push("main", true));
     assert_eq!(event(Forge::Gitea, "push", &github), push("main", true));
@@ -77,33 +74,16 @@ fn pull_requests_from_forks_are_recognized() {
         },
     });
     let expected = |is_closed, is_from_fork| {
-        Event::PullRequest(PullRequest {
-            number: 7,
-            branch: "idea".to_owned(),
-            is_closed,
-            is_from_fork,
-        })
+        Event::PullRequest(PullRequest { number: 7, branch: "idea".to_owned(), is_closed, is_from_fork })
     };
 
     let opened = github("opened", "acme/shop");
-    assert_eq!(
-        event(Forge::GitHub, "pull_request", &opened),
-        expected(false, false)
-    );
+    assert_eq!(event(Forge::GitHub, "pull_request", &opened), expected(false, false));
     let pushed = github("synchronized", "eve/shop");
-    assert_eq!(
-        event(Forge::Gitea, "pull_request_sync", &pushed),
-        expected(false, true)
-    );
+    assert_eq!(event(Forge::Gitea, "pull_request_sync", &pushed), expected(false, true));
     let labelled = github("labeled", "acme/shop");
-    assert_eq!(
-        event(Forge::GitHub, "pull_request", &labelled),
-        Event::Other
-    );
-    assert_eq!(
-        event(Forge::GitLab, "Merge Request Hook", &gitlab),
-        expected(true, false)
-    );
+    assert_eq!(event(Forge::GitHub, "pull_request", &labelled), Event::Other);
+    assert_eq!(event(Forge::GitLab, "Merge Request Hook", &gitlab), expected(true, false));
 }
 
 #[test]
@@ -132,11 +112,7 @@ fn webhook_is_matched_to_its_repository_by_name() {
     ] {
         assert!(is_at("acme/shop", address), "{address}");
     }
-    for address in [
-        "https://github.com/notacme/shop.git",
-        "https://github.com/acme/shop2",
-        "shop",
-    ] {
+    for address in ["https://github.com/notacme/shop.git", "https://github.com/acme/shop2", "shop"] {
         assert!(!is_at("acme/shop", address), "{address}");
     }
     assert!(!is_at("", "https://github.com/acme/shop"));
@@ -153,50 +129,25 @@ fn commit_statuses_use_the_endpoint_of_each_forge() {
     };
     let request_for = |forge: Forge, address: &str| {
         let request = forge.status(address, &status).unwrap();
-        (
-            request.url,
-            request
-                .body
-                .get("state")
-                .unwrap()
-                .as_str()
-                .unwrap()
-                .to_owned(),
-        )
+        (request.url, request.body.get("state").unwrap().as_str().unwrap().to_owned())
     };
     let expect = |url: &str, state: &str| (url.to_owned(), state.to_owned());
 
     assert_eq!(
         request_for(Forge::GitHub, "https://github.com/acme/shop.git"),
-        expect(
-            "https://api.github.com/repos/acme/shop/statuses/abc",
-            "failure"
-        )
+        expect("https://api.github.com/repos/acme/shop/statuses/abc", "failure")
     );
     assert_eq!(
         request_for(Forge::GitHub, "https://me@git.acme.com/acme/shop.git"),
-        expect(
-            "https://git.acme.com/api/v3/repos/acme/shop/statuses/abc",
-            "failure"
-        )
+        expect("https://git.acme.com/api/v3/repos/acme/shop/statuses/abc", "failure")
     );
     assert_eq!(
         request_for(Forge::Gitea, "https://codeberg.org/acme/shop"),
-        expect(
-            "https://codeberg.org/api/v1/repos/acme/shop/statuses/abc",
-            "failure"
-        )
+        expect("https://codeberg.org/api/v1/repos/acme/shop/statuses/abc", "failure")
     );
     assert_eq!(
         request_for(Forge::GitLab, "https://gitlab.com/acme/web/shop.git"),
-        expect(
-            "https://gitlab.com/api/v4/projects/acme%2Fweb%2Fshop/statuses/abc",
-            "failed"
-        )
+        expect("https://gitlab.com/api/v4/projects/acme%2Fweb%2Fshop/statuses/abc", "failed")
     );
-    assert!(
-        Forge::GitHub
-            .status("git@github.com:acme/shop", &status)
-            .is_none()
-    );
+    assert!(Forge::GitHub.status("git@github.com:acme/shop", &status).is_none());
 }

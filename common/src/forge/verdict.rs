@@ -68,9 +68,7 @@ pub fn decide(commit: &Candidate<'_>) -> Verdict {
     };
     match (&checks.failed[..], &checks.pending[..]) {
         ([], []) if !checks.has_passed => without_checks(commit),
-        ([], []) if commit.waited < commit.least_wait => {
-            Verdict::Wait("any that have not started".to_owned())
-        }
+        ([], []) if commit.waited < commit.least_wait => Verdict::Wait("any that have not started".to_owned()),
         ([], []) => Verdict::Deploy,
         ([], pending) if commit.waited < CHECK_TIMEOUT => Verdict::Wait(list(pending)),
         ([], pending) => Verdict::TimedOut(list(pending)),
@@ -128,15 +126,9 @@ mod tests {
 
         assert_ne!(after(&["success"], 0), Verdict::Deploy);
         assert_eq!(after(&["success"], 1), Verdict::Deploy);
-        assert_eq!(
-            after(&["success", "pending"], 119),
-            Verdict::Wait("ci".into())
-        );
+        assert_eq!(after(&["success", "pending"], 119), Verdict::Wait("ci".into()));
         assert_eq!(after(&["pending"], 120), Verdict::TimedOut("ci".into()));
-        assert_eq!(
-            after(&["pending", "failure"], 0),
-            Verdict::Failed("ci".into())
-        );
+        assert_eq!(after(&["pending", "failure"], 0), Verdict::Failed("ci".into()));
     }
 
     #[test]

@@ -45,9 +45,7 @@ pub enum Effect {
 /// Characters that are operators at the beginning of a word.
 const OPERATORS: [char; 5] = ['|', '&', ';', '<', '>'];
 /// Commands that only a shell has. No program has such a name.
-const BUILT_IN: [&str; 9] = [
-    "cd", "export", "source", ".", "set", "ulimit", "umask", "if", "for",
-];
+const BUILT_IN: [&str; 9] = ["cd", "export", "source", ".", "set", "ulimit", "umask", "if", "for"];
 const SHELLS: [&str; 6] = ["sh", "bash", "dash", "ash", "zsh", "ksh"];
 const PORT_VARIABLES: [&str; 2] = ["PORT", "PM_PORT"];
 
@@ -68,10 +66,7 @@ pub fn find_shell_syntax(launch_command: &str) -> Vec<ShellSyntax> {
             found.push(new);
         }
         is_script = has_shell && text.starts_with('-') && text.ends_with('c');
-        has_shell |= text
-            .rsplit('/')
-            .next()
-            .is_some_and(|name| SHELLS.contains(&name));
+        has_shell |= text.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name));
     }
     found
 }
@@ -81,21 +76,11 @@ fn in_word(word: &Word, is_first: bool) -> Option<ShellSyntax> {
     let bare = word.masked(|written| written == Quoting::Bare);
     // Shells replace variables in double quotation marks too.
     let open = word.masked(|written| written != Quoting::Literal);
-    let entire_word = |effect| ShellSyntax {
-        found: word.masked(|_| true),
-        effect,
-    };
+    let entire_word = |effect| ShellSyntax { found: word.masked(|_| true), effect };
     let variable = || {
         let name = variable(&open)?;
         let is_port = PORT_VARIABLES.contains(&name.as_str());
-        Some(ShellSyntax {
-            effect: if is_port {
-                Effect::Port
-            } else {
-                Effect::Variable
-            },
-            found: format!("${name}"),
-        })
+        Some(ShellSyntax { effect: if is_port { Effect::Port } else { Effect::Variable }, found: format!("${name}") })
     };
     typographic(&bare)
         .or_else(|| is_first.then(|| in_program_position(&bare)).flatten())
@@ -147,18 +132,14 @@ fn is_pattern(bare: &str) -> bool {
 fn variable(open: &str) -> Option<String> {
     open.split('$').skip(1).find_map(|after| {
         let after = after.strip_prefix('{').unwrap_or(after);
-        let name: String = after
-            .chars()
-            .take_while(|character| character.is_ascii_alphanumeric() || *character == '_')
-            .collect();
+        let name: String =
+            after.chars().take_while(|character| character.is_ascii_alphanumeric() || *character == '_').collect();
         is_name(&name).then_some(name)
     })
 }
 
 fn is_name(text: &str) -> bool {
-    !text.is_empty()
-        && !text.starts_with(|character: char| character.is_ascii_digit())
-        && is_alphanumeric_or(text, "_")
+    !text.is_empty() && !text.starts_with(|character: char| character.is_ascii_digit()) && is_alphanumeric_or(text, "_")
 }
 
 #[cfg(test)]
@@ -177,14 +158,8 @@ mod tests {
             ("exec app", &[("exec", Effect::Replacement)]),
             ("A=5000 python3 app.py", &[("A=5000", Effect::Assignment)]),
             ("app --port=$PORT", &[("$PORT", Effect::Port)]),
-            (
-                "app \"--port=${PORT:-80}\" $PM_PORT",
-                &[("$PORT", Effect::Port)],
-            ),
-            (
-                "app $HOME/x -p $PORT",
-                &[("$HOME", Effect::Variable), ("$PORT", Effect::Port)],
-            ),
+            ("app \"--port=${PORT:-80}\" $PM_PORT", &[("$PORT", Effect::Port)]),
+            ("app $HOME/x -p $PORT", &[("$HOME", Effect::Variable), ("$PORT", Effect::Port)]),
             ("app \"$(nproc)\"", &[("$(nproc)", Effect::Output)]),
             ("app `nproc`", &[("`nproc`", Effect::Output)]),
             ("~/bin/app", &[("~/bin/app", Effect::Home)]),
@@ -197,10 +172,7 @@ mod tests {
             ("bash run.sh $PORT", &[("$PORT", Effect::Port)]),
         ] {
             let found = find_shell_syntax(command);
-            let found: Vec<_> = found
-                .iter()
-                .map(|found| (found.found.as_str(), found.effect))
-                .collect();
+            let found: Vec<_> = found.iter().map(|found| (found.found.as_str(), found.effect)).collect();
             assert_eq!(found, expected, "{command}");
         }
     }

@@ -51,28 +51,19 @@ impl NewCron {
             (Some(uri), None) => read("path", &rule::URI, uri, |uri| Some(uri.to_owned()))?,
             (None, Some(command)) => check_command(command).map(|()| String::new())?,
             (Some(_), Some(_)) | (None, None) => {
-                return Err(NewCronError {
-                    what: "cron",
-                    reason: "give either a `uri` or a `command`".to_owned(),
-                });
+                return Err(NewCronError { what: "cron", reason: "give either a `uri` or a `command`".to_owned() });
             }
         };
         let zone = self.timezone.as_deref().unwrap_or("UTC");
         Ok(CronSpec {
-            name: read("name", &rule::CRON_NAME, &self.name, |text| {
-                CronName::parse(text).ok()
-            })?,
-            runspec: read("schedule", &rule::RUNSPEC, &self.runspec, |text| {
-                Schedule::parse(text).ok()
-            })?,
+            name: read("name", &rule::CRON_NAME, &self.name, |text| CronName::parse(text).ok())?,
+            runspec: read("schedule", &rule::RUNSPEC, &self.runspec, |text| Schedule::parse(text).ok())?,
             uri,
             command: self.command.clone(),
             username: None,
             password: None,
             method: CronMethod::Get,
-            timezone: read("time zone", &rule::TIMEZONE, zone, |text| {
-                Zone::parse(text).ok()
-            })?,
+            timezone: read("time zone", &rule::TIMEZONE, zone, |text| Zone::parse(text).ok())?,
             timeout: match &self.timeout {
                 Some(text) => read("timeout", &rule::UP_TO_A_DAY, text, quantity::span)?,
                 None => default::CRON_TIMEOUT,
@@ -89,19 +80,11 @@ fn check_command(command: &str) -> Result<(), NewCronError> {
     read("command", &rule::CRON_COMMAND, command, |_| Some(()))?;
     match find_shell_syntax(command).first() {
         None => Ok(()),
-        Some(found) => Err(NewCronError {
-            what: "command",
-            reason: describe_shell_syntax(found, false),
-        }),
+        Some(found) => Err(NewCronError { what: "command", reason: describe_shell_syntax(found, false) }),
     }
 }
 
-fn read<T>(
-    what: &'static str,
-    rule: &Rule,
-    text: &str,
-    parse: impl Fn(&str) -> Option<T>,
-) -> Result<T, NewCronError> {
+fn read<T>(what: &'static str, rule: &Rule, text: &str, parse: impl Fn(&str) -> Option<T>) -> Result<T, NewCronError> {
     let value = (rule.check)(text).and_then(|()| parse(text).ok_or_else(String::new));
     value.map_err(|mut reason| {
         if reason.is_empty() {

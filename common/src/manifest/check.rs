@@ -26,21 +26,13 @@ struct LocatedValue<'a> {
 
 impl<'a> LocatedValue<'a> {
     fn entry(&self, entry: &'a Entry) -> Self {
-        Self {
-            node: &entry.value,
-            path: self.path.key(&entry.key),
-            key: entry.position,
-        }
+        Self { node: &entry.value, path: self.path.key(&entry.key), key: entry.position }
     }
 }
 
 /// Checks the whole document.
 pub(super) fn check(root: &Node, table: &'static Table, faults: &mut Faults) {
-    let located = LocatedValue {
-        node: root,
-        path: Path::root(),
-        key: Position::START,
-    };
+    let located = LocatedValue { node: root, path: Path::root(), key: Position::START };
     Checker { faults }.map(&located, table);
 }
 
@@ -51,8 +43,7 @@ struct Checker<'faults> {
 impl Checker<'_> {
     /// Adds a fault at the position of a value.
     fn report(&mut self, located: &LocatedValue<'_>, message: String) {
-        self.faults
-            .push(located.node.position, &located.path, message);
+        self.faults.push(located.node.position, &located.path, message);
     }
 
     fn shape(&mut self, located: &LocatedValue<'_>, shape: &'static Shape) {
@@ -84,10 +75,7 @@ impl Checker<'_> {
 
     fn unexpected(&mut self, located: &LocatedValue<'_>, expected: &str) {
         let odd = odd_character(located.node);
-        let message = format!(
-            "found {}{odd}; expected {expected}",
-            describe_node(located.node)
-        );
+        let message = format!("found {}{odd}; expected {expected}", describe_node(located.node));
         self.report(located, message);
     }
 
@@ -129,12 +117,7 @@ impl Checker<'_> {
     }
 
     /// Returns the key that was probably meant.
-    fn unknown_key(
-        &mut self,
-        located: &LocatedValue<'_>,
-        found: &str,
-        table: &Table,
-    ) -> Option<&'static str> {
+    fn unknown_key(&mut self, located: &LocatedValue<'_>, found: &str, table: &Table) -> Option<&'static str> {
         if self.faults.is_full() {
             return None;
         }
@@ -156,26 +139,16 @@ impl Checker<'_> {
         for key in table.keys().filter(|key| key.required) {
             let is_present = |name| located.node.entry(name).is_some() || suggested.contains(&name);
             if !is_present(key.name) && !key.unless.is_some_and(is_present) {
-                let unless = key
-                    .unless
-                    .map(|other| format!(" unless there is a `{other}`"));
-                let message = format!(
-                    "`{}` is missing, and it is required{}",
-                    key.name,
-                    unless.unwrap_or_default()
-                );
-                self.faults
-                    .push(located.key, &located.path.key(key.name), message);
+                let unless = key.unless.map(|other| format!(" unless there is a `{other}`"));
+                let message = format!("`{}` is missing, and it is required{}", key.name, unless.unwrap_or_default());
+                self.faults.push(located.key, &located.path.key(key.name), message);
             }
         }
     }
 
     fn list(&mut self, located: &LocatedValue<'_>, list: &'static List) {
         let Content::List(items) = &located.node.content else {
-            let one = located
-                .node
-                .text()
-                .filter(|_| matches!(list.of, Shape::Text(_)));
+            let one = located.node.text().filter(|_| matches!(list.of, Shape::Text(_)));
             let expected = match one {
                 Some(text) => format!("a list, such as {}", excerpt(&format!("[{text}]"))),
                 None => "a list, whose entries start with a hyphen and a space".to_owned(),
@@ -186,20 +159,12 @@ impl Checker<'_> {
             self.unexpected(located, "a list with at least one entry");
         }
         if items.len() > list.max {
-            let message = format!(
-                "a list of {} entries; at most {} are allowed",
-                items.len(),
-                list.max
-            );
+            let message = format!("a list of {} entries; at most {} are allowed", items.len(), list.max);
             self.report(located, message);
             return;
         }
         for (index, item) in items.iter().enumerate() {
-            let item = LocatedValue {
-                node: item,
-                path: located.path.index(index),
-                key: item.position,
-            };
+            let item = LocatedValue { node: item, path: located.path.index(index), key: item.position };
             self.shape(&item, &list.of);
         }
     }
@@ -210,8 +175,7 @@ impl Checker<'_> {
             return self.expected_mapping(located, &format!("a mapping with {}", list_keys(table)));
         };
         let name = located.node.get("plugin");
-        let is_none =
-            plugin.others == UnknownPlugins::KeptOrNone && name.is_some_and(Node::is_null);
+        let is_none = plugin.others == UnknownPlugins::KeptOrNone && name.is_some_and(Node::is_null);
         let known = name.and_then(Node::text).and_then(|name| plugin.find(name));
         let mut suggested = Vec::new();
         for entry in entries {
@@ -253,10 +217,7 @@ impl Checker<'_> {
         }
         let path = located.path.key("parameters");
         for key in table.keys().filter(|key| key.required) {
-            let message = format!(
-                "`parameters` is missing, and the plugin needs `{}` in it",
-                key.name
-            );
+            let message = format!("`parameters` is missing, and the plugin needs `{}` in it", key.name);
             self.faults.push(located.key, &path.key(key.name), message);
         }
     }
@@ -269,9 +230,7 @@ impl Checker<'_> {
             return;
         };
         // Invalid names have already been reported.
-        if plugin.others != UnknownPlugins::Refused
-            || (super::rule::PLUGIN_NAME.check)(name).is_err()
-        {
+        if plugin.others != UnknownPlugins::Refused || (super::rule::PLUGIN_NAME.check)(name).is_err() {
             return;
         }
         let offered = plugin.known.iter().map(|known| known.name);
@@ -281,8 +240,7 @@ impl Checker<'_> {
             excerpt(name),
             offered.collect::<Vec<_>>().join(", ")
         );
-        self.faults
-            .push(entry.value.position, &located.path.key("plugin"), message);
+        self.faults.push(entry.value.position, &located.path.key("plugin"), message);
     }
 
     fn text(&mut self, located: &LocatedValue<'_>, rule: &Rule) {
@@ -310,11 +268,7 @@ impl Checker<'_> {
     fn integer(&mut self, located: &LocatedValue<'_>, min: u64, max: u64) {
         let number = located.node.text().and_then(parse_integer);
         if number.is_none_or(|number| !(min..=max).contains(&number)) {
-            let expected = if min == max {
-                format!("{min}")
-            } else {
-                format!("a whole number from {min} to {max}")
-            };
+            let expected = if min == max { format!("{min}") } else { format!("a whole number from {min} to {max}") };
             self.unexpected(located, &expected);
         }
     }
@@ -326,11 +280,8 @@ impl Checker<'_> {
         }
         let suggested = text.and_then(|text| nearest(text, choices.iter().copied()));
         let suggested = did_you_mean(suggested);
-        let message = format!(
-            "found {}{suggested} (allowed here: {})",
-            describe_node(located.node),
-            choices.join(", ")
-        );
+        let message =
+            format!("found {}{suggested} (allowed here: {})", describe_node(located.node), choices.join(", "));
         self.report(located, message);
     }
 
@@ -339,9 +290,7 @@ impl Checker<'_> {
         // Health checks write HTTP requests, the files of images may be from Windows, and entrypoints convert those.
         let allows_return = || {
             let path = path.to_string();
-            ["healthcheck.", "contents", "entrypoint"]
-                .iter()
-                .any(|key| path.contains(&format!(".parameters.{key}")))
+            ["healthcheck.", "contents", "entrypoint"].iter().any(|key| path.contains(&format!(".parameters.{key}")))
         };
         let control = |character: &char| match character {
             '\n' | '\t' => false,
@@ -377,8 +326,7 @@ fn has_effect(node: &Node) -> bool {
 
 /// The word that was probably meant, as a question to append to a message.
 pub(super) fn did_you_mean(word: Option<&str>) -> String {
-    word.map(|word| format!("; did you mean `{word}`?"))
-        .unwrap_or_default()
+    word.map(|word| format!("; did you mean `{word}`?")).unwrap_or_default()
 }
 
 fn list_keys(table: &Table) -> String {
@@ -390,7 +338,5 @@ pub(super) fn parse_integer(text: &str) -> Option<u64> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     let is_decimal = digits.bytes().all(|byte| byte.is_ascii_digit());
     let is_plain = digits == "0" || !digits.starts_with('0');
-    (is_decimal && is_plain)
-        .then(|| digits.parse().ok())
-        .flatten()
+    (is_decimal && is_plain).then(|| digits.parse().ok()).flatten()
 }

@@ -28,12 +28,8 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
     let prepare = root.get("application").and_then(|node| node.get("prepare"));
     let scripts = prepare.and_then(|prepare| prepare.get("commands"));
     if let Some(linker) = scripts.and_then(linker) {
-        let path = Path::root()
-            .key("application")
-            .key("prepare")
-            .key("commands");
-        let message =
-            "persistent directories exist only when instances start: move this to `startup`";
+        let path = Path::root().key("application").key("prepare").key("commands");
+        let message = "persistent directories exist only when instances start: move this to `startup`";
         faults.push(linker.position, &path, message);
     }
     if let Some(runtime) = prepare.and_then(|prepare| prepare.get("runtime")) {
@@ -54,22 +50,14 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
     for (index, instance) in instances.iter().enumerate() {
         let path = Path::root().key("instances").index(index);
         // Names become part of hostnames, which are not case-sensitive.
-        type_names.claim(
-            instance.get("name"),
-            &path.key("name"),
-            str::to_ascii_lowercase,
-            faults,
-        );
+        type_names.claim(instance.get("name"), &path.key("name"), str::to_ascii_lowercase, faults);
         claim_hostnames(instance, &path, &mut hostnames, faults);
         check_crons(instance, &path, faults);
         check_shell_syntax(instance, &path, faults);
         if let Some(linker) = instance.get("startup").and_then(linker)
             && !services.iter().any(|service| is_directory(service))
         {
-            let message = format!(
-                "it stores files in a service: add one with the plugin {}",
-                service::FILESYSTEM
-            );
+            let message = format!("it stores files in a service: add one with the plugin {}", service::FILESYSTEM);
             faults.push(linker.position, &path.key("startup"), message);
         }
         if let Some(runtime) = instance.get("runtime") {
@@ -97,11 +85,7 @@ fn check_keep(application: &Node, faults: &mut Faults) {
             && let Err(error) = KeptPath::parse(text, home)
         {
             let path = Path::root().key("application").key("keep").index(index);
-            faults.push(
-                node.position,
-                &path,
-                format!("found {}: {error}", excerpt(text)),
-            );
+            faults.push(node.position, &path, format!("found {}: {error}", excerpt(text)));
         }
     }
 }
@@ -112,12 +96,9 @@ fn warn_end_of_life(runtime: &Node, path: &Path, faults: &mut Faults) {
     if let (Some(plugin), Some(version)) = (text("plugin"), text("version"))
         && runtime::is_end_of_life(plugin, version)
     {
-        let message = format!(
-            "version {version} is no longer maintained; the newest version on the node is used instead"
-        );
-        let position = runtime
-            .entry("version")
-            .map_or(runtime.position, |entry| entry.position);
+        let message =
+            format!("version {version} is no longer maintained; the newest version on the node is used instead");
+        let position = runtime.entry("version").map_or(runtime.position, |entry| entry.position);
         faults.notice(position, &path.key("version"), message);
     }
 }
@@ -127,26 +108,19 @@ fn check_files_or_command(runtime: &Node, path: &Path, faults: &mut Faults) {
     let Some(parameters) = runtime.get("parameters") else {
         return;
     };
-    if let (Some(root), Some(_)) = (
-        parameters.entry(DOCUMENT_ROOT),
-        parameters.get(LAUNCH_COMMAND),
-    ) && let Some(plugin) = runtime.get("plugin").and_then(Node::text)
+    if let (Some(root), Some(_)) = (parameters.entry(DOCUMENT_ROOT), parameters.get(LAUNCH_COMMAND))
+        && let Some(plugin) = runtime.get("plugin").and_then(Node::text)
         && runtime::has_parameter(plugin, DOCUMENT_ROOT)
         && runtime::has_parameter(plugin, LAUNCH_COMMAND)
     {
         let message = "an instance type either serves the files of a `document_root` or runs a `launch_command`: make two instance types";
-        faults.push(
-            root.position,
-            &path.key("parameters").key(DOCUMENT_ROOT),
-            message,
-        );
+        faults.push(root.position, &path.key("parameters").key(DOCUMENT_ROOT), message);
     }
 }
 
 /// The script that needs a directory service.
 fn linker(scripts: &Node) -> Option<&Node> {
-    let name =
-        |script: &Node| script.get("plugin").and_then(Node::text) == Some(PERSISTENT_DIRECTORIES);
+    let name = |script: &Node| script.get("plugin").and_then(Node::text) == Some(PERSISTENT_DIRECTORIES);
     let mut scripts = scripts.items().iter().map(|script| &**script);
     scripts.find(|script| name(script))
 }
@@ -179,11 +153,7 @@ fn check_keys_of_kind(node: &Node, index: usize, faults: &mut Faults) {
             server.is_some_and(|server| server.shared == service::POSTGRES),
             "only a PostgreSQL database has extensions",
         ),
-        (
-            "standby",
-            server.is_some() || is_directory(node),
-            "only a database or a directory has a standby",
-        ),
+        ("standby", server.is_some() || is_directory(node), "only a database or a directory has a standby"),
     ] {
         if let Some(entry) = node.entry(key).filter(|_| !is_allowed) {
             let path = Path::root().key("services").index(index).key(key);
@@ -200,19 +170,10 @@ struct Names {
 
 impl Names {
     fn new(kind: &'static str) -> Self {
-        Self {
-            kind,
-            claimed: BTreeMap::new(),
-        }
+        Self { kind, claimed: BTreeMap::new() }
     }
 
-    fn claim(
-        &mut self,
-        node: Option<&Node>,
-        path: &Path,
-        normalize: impl Fn(&str) -> String,
-        faults: &mut Faults,
-    ) {
+    fn claim(&mut self, node: Option<&Node>, path: &Path, normalize: impl Fn(&str) -> String, faults: &mut Faults) {
         let Some(node) = node else {
             return;
         };
@@ -240,13 +201,7 @@ impl Names {
 /// A hostname belongs to one instance type. Repeating it within a type is harmless.
 fn claim_hostnames(instance: &Node, path: &Path, hostnames: &mut Names, faults: &mut Faults) {
     let mut seen = BTreeMap::new();
-    for (index, hostname) in instance
-        .get("hostnames")
-        .map(Node::items)
-        .unwrap_or_default()
-        .iter()
-        .enumerate()
-    {
+    for (index, hostname) in instance.get("hostnames").map(Node::items).unwrap_or_default().iter().enumerate() {
         let Some(text) = hostname.text() else {
             continue;
         };
@@ -260,13 +215,7 @@ fn claim_hostnames(instance: &Node, path: &Path, hostnames: &mut Names, faults: 
 /// Chosen names must differ. Names that default to the uri may repeat, as in 2013.
 fn check_crons(instance: &Node, path: &Path, faults: &mut Faults) {
     let mut names = Names::new("cron");
-    for (index, cron) in instance
-        .get("crons")
-        .map(Node::items)
-        .unwrap_or_default()
-        .iter()
-        .enumerate()
-    {
+    for (index, cron) in instance.get("crons").map(Node::items).unwrap_or_default().iter().enumerate() {
         let path = path.key("crons").index(index);
         names.claim(cron.get("name"), &path.key("name"), str::to_owned, faults);
         if let Some(command) = cron.get("command") {
@@ -284,8 +233,7 @@ fn check_has_no_request(cron: &Node, path: &Path, faults: &mut Faults) {
     }
     for key in ["method", "username", "password"] {
         if let Some(entry) = cron.entry(key).filter(|entry| !entry.value.is_null()) {
-            let message =
-                format!("the {key} has no effect: this cron runs a command and sends no request");
+            let message = format!("the {key} has no effect: this cron runs a command and sends no request");
             faults.notice(entry.position, &path.key(key), message);
         }
     }
@@ -334,16 +282,14 @@ pub(super) fn describe_shell_syntax(found: &ShellSyntax, has_port: bool) -> Stri
         Effect::Variable => format!(
             "{NO_SHELL} {word} is passed on unchanged; let the program read the variable from its environment, or wrap the command in `sh -c 'exec …'`"
         ),
-        Effect::Output => format!(
-            "{NO_SHELL} {word} is passed on unchanged; to use it, wrap the command in `sh -c 'exec …'`"
-        ),
+        Effect::Output => {
+            format!("{NO_SHELL} {word} is passed on unchanged; to use it, wrap the command in `sh -c 'exec …'`")
+        }
         Effect::Assignment => {
             format!("{NO_SHELL} {word} is taken as the program's name; set variables under `env`")
         }
         Effect::Obedience => {
-            format!(
-                "{NO_SHELL} {word} has no special meaning; to use it, wrap the command in `sh -c '…'`"
-            )
+            format!("{NO_SHELL} {word} has no special meaning; to use it, wrap the command in `sh -c '…'`")
         }
         Effect::Replacement => {
             format!("{NO_SHELL} {word} is taken as the program's name; remove it")
@@ -354,12 +300,12 @@ pub(super) fn describe_shell_syntax(found: &ShellSyntax, has_port: bool) -> Stri
         Effect::Files => format!(
             "{NO_SHELL} {word} is taken as the name of one file; write its full name, or wrap the command in `sh -c 'exec …'`"
         ),
-        Effect::CurlyQuote => format!(
-            "{word} has a curly quotation mark, which does not quote anything; use a straight one (\" or ')"
-        ),
-        Effect::NoBreakSpace => format!(
-            "{word} has a no-break space (U+00A0), which does not separate words; use an ordinary space"
-        ),
+        Effect::CurlyQuote => {
+            format!("{word} has a curly quotation mark, which does not quote anything; use a straight one (\" or ')")
+        }
+        Effect::NoBreakSpace => {
+            format!("{word} has a no-break space (U+00A0), which does not separate words; use an ordinary space")
+        }
         Effect::Dash => format!("{word} begins with a typographic dash; use one or two hyphens"),
     }
 }
@@ -367,11 +313,7 @@ pub(super) fn describe_shell_syntax(found: &ShellSyntax, has_port: bool) -> Stri
 /// A standalone type has no port, so nothing can reach it.
 fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
     if let Some(health) = instance.entry("health") {
-        faults.push(
-            health.position,
-            &path.key("health"),
-            "a standalone type has no port for health probes",
-        );
+        faults.push(health.position, &path.key("health"), "a standalone type has no port for health probes");
     }
     if let Some(hostnames) = instance.entry("hostnames")
         && !hostnames.value.items().is_empty()
@@ -380,11 +322,7 @@ fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
         faults.notice(hostnames.position, &path.key("hostnames"), message);
     }
     if let Some(crons) = instance.entry("crons")
-        && crons
-            .value
-            .items()
-            .iter()
-            .any(|cron| cron.get("uri").is_some())
+        && crons.value.items().iter().any(|cron| cron.get("uri").is_some())
     {
         let message = "a standalone type receives no requests, so crons with a `uri` have no effect; use a `command`";
         faults.notice(crons.position, &path.key("crons"), message);
@@ -405,11 +343,7 @@ fn check_standalone(instance: &Node, path: &Path, faults: &mut Faults) {
     match plugin.and_then(Node::text) {
         Some(name) if runtime::has_parameter(name, DOCUMENT_ROOT) && !has_command(runtime) => {
             let position = plugin.map_or(runtime.position, |plugin| plugin.position);
-            faults.push(
-                position,
-                &path.key("plugin"),
-                "a standalone type has no port to serve files on",
-            );
+            faults.push(position, &path.key("plugin"), "a standalone type has no port to serve files on");
         }
         Some(name) if runtime::has_parameter(name, LAUNCH_COMMAND) => {
             check_has_no_port(runtime, &path, faults);
@@ -424,9 +358,7 @@ fn has_command(runtime: &Node) -> bool {
 }
 
 fn check_has_no_port(runtime: &Node, path: &Path, faults: &mut Faults) {
-    let command = runtime
-        .get("parameters")
-        .and_then(|parameters| parameters.get(LAUNCH_COMMAND));
+    let command = runtime.get("parameters").and_then(|parameters| parameters.get(LAUNCH_COMMAND));
     let Some(command) = command else {
         return;
     };

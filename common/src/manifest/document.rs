@@ -43,10 +43,7 @@ struct Mismatch {
 
 impl de::Error for Mismatch {
     fn custom<T: Display>(message: T) -> Self {
-        Self {
-            place: None,
-            message: message.to_string(),
-        }
+        Self { place: None, message: message.to_string() }
     }
 
     fn invalid_value(_: de::Unexpected<'_>, _: &dyn de::Expected) -> Self {
@@ -54,10 +51,8 @@ impl de::Error for Mismatch {
     }
 
     fn unknown_field(found: &str, known: &'static [&'static str]) -> Self {
-        let hint = nearest(found, known.iter().copied()).map_or_else(
-            || format!("expected one of {}", known.join(", ")),
-            |near| format!("did you mean `{near}`?"),
-        );
+        let hint = nearest(found, known.iter().copied())
+            .map_or_else(|| format!("expected one of {}", known.join(", ")), |near| format!("did you mean `{near}`?"));
         Self::custom(format_args!("{} is not known here; {hint}", excerpt(found)))
     }
 
@@ -81,12 +76,7 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn of(node: &'a Node, path: Path) -> Self {
-        Self {
-            content: Some(&node.content),
-            scalar: node.scalar().cloned(),
-            position: node.position,
-            path,
-        }
+        Self { content: Some(&node.content), scalar: node.scalar().cloned(), position: node.position, path }
     }
 
     fn is_null(&self) -> bool {
@@ -102,9 +92,7 @@ impl<'a> Reader<'a> {
     ) -> Result<R, Mismatch> {
         let refused = || Err(de::Error::custom(format_args!("expected {expected}")));
         value.map_or_else(refused, visit).map_err(|mut mismatch| {
-            mismatch
-                .place
-                .get_or_insert_with(|| (self.position, self.path.clone()));
+            mismatch.place.get_or_insert_with(|| (self.position, self.path.clone()));
             mismatch
         })
     }
@@ -151,11 +139,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
-        if self.is_null() {
-            visitor.visit_none()
-        } else {
-            visitor.visit_some(self)
-        }
+        if self.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
@@ -180,10 +164,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
                 let path = self.path.key(&entry.key);
                 let key = Reader {
                     content: None,
-                    scalar: Some(Scalar {
-                        text: entry.key.clone(),
-                        plain: false,
-                    }),
+                    scalar: Some(Scalar { text: entry.key.clone(), plain: false }),
                     position: entry.position,
                     path: path.clone(),
                 };
@@ -193,11 +174,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
         })
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, Mismatch> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Mismatch> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -208,9 +185,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
         visitor: V,
     ) -> Result<V::Value, Mismatch> {
         let expected = format!("one of {}", words.join(", "));
-        self.visit(self.text(), expected, |word| {
-            visitor.visit_enum(word.into_deserializer())
-        })
+        self.visit(self.text(), expected, |word| visitor.visit_enum(word.into_deserializer()))
     }
 
     same_as!(deserialize_u64: deserialize_u8() deserialize_u16() deserialize_u32());

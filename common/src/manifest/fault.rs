@@ -29,11 +29,7 @@ impl Faults {
 
     /// Adds a notice.
     pub(super) fn notice(&mut self, position: Position, path: &Path, message: impl Into<String>) {
-        self.notices.push(Notice {
-            line: position.line,
-            path: path.to_string(),
-            message: message.into(),
-        });
+        self.notices.push(Notice { line: position.line, path: path.to_string(), message: message.into() });
     }
 
     /// True if there are no faults so far.
@@ -57,10 +53,7 @@ impl Faults {
         // Values behind aliases are checked once per use, so their faults may repeat.
         self.faults.dedup();
         if is_full {
-            let (line, column) = self
-                .faults
-                .last()
-                .map_or((1, 1), |last| (last.line, last.column));
+            let (line, column) = self.faults.last().map_or((1, 1), |last| (last.line, last.column));
             self.faults.push(Fault {
                 line,
                 column,

@@ -11,8 +11,7 @@ mod recipe;
 mod routing;
 
 use super::limits::{
-    COMMANDS_MAX, CRONS_MAX, HOSTNAMES_MAX, INSTANCE_TYPES_MAX, QUANTITY_MAX, SCRIPTS_MAX,
-    SERVICES_MAX,
+    COMMANDS_MAX, CRONS_MAX, HOSTNAMES_MAX, INSTANCE_TYPES_MAX, QUANTITY_MAX, SCRIPTS_MAX, SERVICES_MAX,
 };
 use super::shape::{Key, List, Shape, Table};
 use super::{quantity, rule};
@@ -37,16 +36,8 @@ pub(super) mod default {
 
 /// The whole document.
 pub(super) static ROOT: Table = Table(&[
-    Key::required(
-        "manifest",
-        "The format of this file.",
-        Shape::Map(&MANIFEST),
-    ),
-    Key::required(
-        "application",
-        "The application to deploy.",
-        Shape::Map(&APPLICATION),
-    ),
+    Key::required("manifest", "The format of this file.", Shape::Map(&MANIFEST)),
+    Key::required("application", "The application to deploy.", Shape::Map(&APPLICATION)),
     Key::required(
         "instances",
         "The instance types: sets of identical processes that make up the application.",
@@ -64,11 +55,8 @@ pub(super) static ROOT: Table = Table(&[
     ),
 ]);
 
-static MANIFEST: Table = Table(&[Key::required(
-    "format",
-    "The version of this format: 1.",
-    Shape::Whole(FORMAT..=FORMAT),
-)]);
+static MANIFEST: Table =
+    Table(&[Key::required("format", "The version of this format: 1.", Shape::Whole(FORMAT..=FORMAT))]);
 
 static APPLICATION: Table = Table(&[
     Key::required(
@@ -86,23 +74,14 @@ static APPLICATION: Table = Table(&[
         "Directories and files of the package that persist across releases, such as data or db.sqlite3.",
         Shape::List(&KEEP),
     ),
-    Key::optional(
-        "logs",
-        "How much of the instances' output each node keeps.",
-        Shape::Map(&LOGS),
-    ),
-    Key::optional("tags", "Free-form.", Shape::Free)
-        .without_effect("application tags are checked, but not used"),
+    Key::optional("logs", "How much of the instances' output each node keeps.", Shape::Map(&LOGS)),
+    Key::optional("tags", "Free-form.", Shape::Free).without_effect("application tags are checked, but not used"),
     Key::optional(
         "compare_releases",
         "False to deploy a release even if its requests fail where those of the current one worked.",
         Shape::Boolean,
     ),
-    Key::optional(
-        "env",
-        "Environment variables for every instance type.",
-        Shape::Variables,
-    ),
+    Key::optional("env", "Environment variables for every instance type.", Shape::Variables),
     Key::optional(
         "secrets",
         "Secret settings that are generated unless they are set, with their formats, such as hex:64.",
@@ -118,11 +97,7 @@ static APPLICATION: Table = Table(&[
         "Files that are written before each instance or command starts. ${NAME} refers to its variables.",
         Shape::Pairs(&files::TEMPLATES),
     ),
-    Key::optional(
-        "downloads",
-        "Programs and archives that the build fetches first.",
-        Shape::List(&files::DOWNLOADS),
-    ),
+    Key::optional("downloads", "Programs and archives that the build fetches first.", Shape::List(&files::DOWNLOADS)),
     Key::optional(
         "backup_first",
         "True to stop and back up the application before other code is deployed, and to go back if that fails.",
@@ -138,16 +113,8 @@ static APPLICATION: Table = Table(&[
         "Languages and package managers that the cluster fetches, each with a version or a range, such as node: 22.",
         Shape::Pairs(&plugins::TOOLS),
     ),
-    Key::optional(
-        "apt",
-        "Debian packages to install for this application alone.",
-        Shape::List(&image::APT),
-    ),
-    Key::optional(
-        "prepare",
-        "How to build a release from its source; done once per release.",
-        Shape::Map(&PREPARE),
-    ),
+    Key::optional("apt", "Debian packages to install for this application alone.", Shape::List(&image::APT)),
+    Key::optional("prepare", "How to build a release from its source; done once per release.", Shape::Map(&PREPARE)),
     Key::optional(
         "release",
         "Commands that run once per release, after prepare and before it becomes current.",
@@ -155,10 +122,7 @@ static APPLICATION: Table = Table(&[
     ),
 ]);
 
-static KEEP: List = List::new(
-    Shape::Text(&rule::KEPT_PATH),
-    0..=crate::application::keep::PATHS_MAX,
-);
+static KEEP: List = List::new(Shape::Text(&rule::KEPT_PATH), 0..=crate::application::keep::PATHS_MAX);
 
 static PREPARE: Table = Table(&[
     Key::optional(
@@ -166,45 +130,25 @@ static PREPARE: Table = Table(&[
         "The runtime whose environment the commands use.",
         Shape::Plugin(&plugins::PREPARE_RUNTIME),
     ),
-    Key::optional(
-        "commands",
-        "The commands to run, in order, in the unpacked source.",
-        Shape::List(&PREPARE_SCRIPTS),
-    ),
+    Key::optional("commands", "The commands to run, in order, in the unpacked source.", Shape::List(&PREPARE_SCRIPTS)),
 ]);
 
 static PREPARE_SCRIPTS: List = List::new(Shape::Plugin(&plugins::SCRIPT), 0..=SCRIPTS_MAX);
 
 static LOGS: Table = Table(&[
-    Key::optional(
-        "size",
-        "The size of all its logs on one node; 256M by default.",
-        Shape::Text(&rule::LOG_SIZE),
-    ),
-    Key::optional(
-        "age",
-        "The age after which lines are removed; 14d by default.",
-        Shape::Text(&rule::LOG_AGE),
-    ),
+    Key::optional("size", "The size of all its logs on one node; 256M by default.", Shape::Text(&rule::LOG_SIZE)),
+    Key::optional("age", "The age after which lines are removed; 14d by default.", Shape::Text(&rule::LOG_AGE)),
 ]);
 
 static RELEASE: Table = Table(&[
-    Key::required(
-        "commands",
-        "The lines of one bash script that stops at the first failure.",
-        Shape::List(&COMMANDS),
-    )
-    .unless("instance"),
+    Key::required("commands", "The lines of one bash script that stops at the first failure.", Shape::List(&COMMANDS))
+        .unless("instance"),
     Key::optional(
         "instance",
         "The instance type whose runtime and variables to use. Without commands, its own program runs once.",
         Shape::Text(&rule::INSTANCE_TYPE_NAME),
     ),
-    Key::optional(
-        "timeout",
-        "How long all commands together may take.",
-        Shape::Text(&rule::UP_TO_A_DAY),
-    ),
+    Key::optional("timeout", "How long all commands together may take.", Shape::Text(&rule::UP_TO_A_DAY)),
 ]);
 
 /// The lines of a script.
@@ -218,16 +162,8 @@ static INSTANCE: Table = Table(&[
         "The name of the instance type: a DNS label, unique in the manifest.",
         Shape::Text(&rule::INSTANCE_TYPE_NAME),
     ),
-    Key::optional(
-        "quantity",
-        "How many instances to run; 1 by default.",
-        Shape::Whole(0..=QUANTITY_MAX),
-    ),
-    Key::optional(
-        "scale",
-        "The range in which the number of instances follows the load.",
-        Shape::Map(&demand::SCALE),
-    ),
+    Key::optional("quantity", "How many instances to run; 1 by default.", Shape::Whole(0..=QUANTITY_MAX)),
+    Key::optional("scale", "The range in which the number of instances follows the load.", Shape::Map(&demand::SCALE)),
     Key::optional(
         "sleep",
         "The time without requests after which an instance stops until the next one.",
@@ -243,51 +179,27 @@ static INSTANCE: Table = Table(&[
         "Directories that the node serves, by the beginning of a URL's path: {/static: public/assets}.",
         Shape::Free,
     ),
-    Key::required(
-        "runtime",
-        "How to run an instance.",
-        Shape::Plugin(&plugins::RUNTIME),
-    ),
+    Key::required("runtime", "How to run an instance.", Shape::Plugin(&plugins::RUNTIME)),
     Key::optional(
         "startup",
         "Commands that run before each instance starts, on its node and in its directory.",
         Shape::List(&PREPARE_SCRIPTS),
     ),
-    Key::optional(
-        "placement",
-        "Which nodes may run the instances.",
-        Shape::Plugin(&plugins::PLACEMENT),
-    ),
+    Key::optional("placement", "Which nodes may run the instances.", Shape::Plugin(&plugins::PLACEMENT)),
     Key::optional(
         "hostnames",
         "The hostnames whose requests go to the current release; a wildcard is written \"*.example.com\".",
         Shape::List(&HOSTNAMES),
     ),
-    Key::optional(
-        "standalone",
-        "True if the processes have no port and receive no requests.",
-        Shape::Boolean,
-    ),
+    Key::optional("standalone", "True if the processes have no port and receive no requests.", Shape::Boolean),
     Key::optional(
         "port",
         "The port on which the program listens. The instance gets its own network.",
         Shape::Whole(1..=65_535),
     ),
-    Key::optional(
-        "public",
-        "False if only other instance types may reach this one.",
-        Shape::Boolean,
-    ),
-    Key::optional(
-        "aliases",
-        "More names by which other instance types reach this one.",
-        Shape::List(&image::ALIASES),
-    ),
-    Key::optional(
-        "after",
-        "The instance types that must be ready before this one starts.",
-        Shape::List(&image::AFTER),
-    ),
+    Key::optional("public", "False if only other instance types may reach this one.", Shape::Boolean),
+    Key::optional("aliases", "More names by which other instance types reach this one.", Shape::List(&image::ALIASES)),
+    Key::optional("after", "The instance types that must be ready before this one starts.", Shape::List(&image::AFTER)),
     Key::optional(
         "own_network",
         "True gives a type without an image or a `port` its own network, in which it reaches others by name.",
@@ -303,32 +215,16 @@ static INSTANCE: Table = Table(&[
         "True if only the current release may run: old instances stop before new ones start.",
         Shape::Boolean,
     ),
-    Key::optional(
-        "env",
-        "Environment variables, which override those of the application.",
-        Shape::Variables,
-    ),
+    Key::optional("env", "Environment variables, which override those of the application.", Shape::Variables),
     Key::optional(
         "health",
         "When an instance is healthy; by default, as soon as it listens on its port.",
         Shape::Map(&HEALTH),
     ),
     Key::optional("stop", "How to stop an instance.", Shape::Map(&STOP)),
-    Key::optional(
-        "timeouts",
-        "How long the router waits for an instance.",
-        Shape::Map(&TIMEOUTS),
-    ),
-    Key::optional(
-        "https",
-        "How the router makes browsers use HTTPS.",
-        Shape::Map(&HTTPS),
-    ),
-    Key::optional(
-        "routes",
-        "Paths of its hostnames that lead to other instance types.",
-        Shape::List(&routing::ROUTES),
-    ),
+    Key::optional("timeouts", "How long the router waits for an instance.", Shape::Map(&TIMEOUTS)),
+    Key::optional("https", "How the router makes browsers use HTTPS.", Shape::Map(&HTTPS)),
+    Key::optional("routes", "Paths of its hostnames that lead to other instance types.", Shape::List(&routing::ROUTES)),
     Key::optional(
         "routes_from",
         "Other applications of the workspace whose paths may lead to this type.",
@@ -339,21 +235,9 @@ static INSTANCE: Table = Table(&[
         "Lines such as `/old/* /new/:splat 301`, in the format of _redirects.",
         Shape::OneOrList(&routing::REDIRECTS),
     ),
-    Key::optional(
-        "access",
-        "Who may send requests.",
-        Shape::Map(&routing::ACCESS),
-    ),
-    Key::optional(
-        "sticky",
-        "True to keep each visitor with one instance, by a cookie.",
-        Shape::Boolean,
-    ),
-    Key::optional(
-        "compress",
-        "True if the router should compress responses.",
-        Shape::Boolean,
-    ),
+    Key::optional("access", "Who may send requests.", Shape::Map(&routing::ACCESS)),
+    Key::optional("sticky", "True to keep each visitor with one instance, by a cookie.", Shape::Boolean),
+    Key::optional("compress", "True if the router should compress responses.", Shape::Boolean),
     Key::optional(
         "protocol",
         "The protocol that the instances speak; http1 by default.",
@@ -364,16 +248,8 @@ static INSTANCE: Table = Table(&[
         "Ports on which routers accept connections of any protocol for this type.",
         Shape::OneOrList(&routing::TCP),
     ),
-    Key::optional(
-        "limits",
-        "The resources that an instance may use, and the limits on requests.",
-        Shape::Map(&LIMITS),
-    ),
-    Key::optional(
-        "crons",
-        "Requests and commands that run on a schedule.",
-        Shape::List(&CRONS),
-    ),
+    Key::optional("limits", "The resources that an instance may use, and the limits on requests.", Shape::Map(&LIMITS)),
+    Key::optional("crons", "Requests and commands that run on a schedule.", Shape::List(&CRONS)),
 ]);
 
 static HOSTNAMES: List = List::new(Shape::Text(&rule::HOSTNAME), 0..=HOSTNAMES_MAX);
@@ -384,16 +260,8 @@ static HEALTH: Table = Table(&[
         "The path to request; a healthy instance responds with a status below 400.",
         Shape::Text(&rule::URI),
     ),
-    Key::optional(
-        "interval",
-        "Time between two probes; 1s by default.",
-        Shape::Text(&rule::PROBE),
-    ),
-    Key::optional(
-        "timeout",
-        "How long a response may take; 2s by default.",
-        Shape::Text(&rule::PROBE),
-    ),
+    Key::optional("interval", "Time between two probes; 1s by default.", Shape::Text(&rule::PROBE)),
+    Key::optional("timeout", "How long a response may take; 2s by default.", Shape::Text(&rule::PROBE)),
     Key::optional(
         "unhealthy_after",
         "How many probes must fail in a row before the instance gets no more requests; 3 by default.",
@@ -408,16 +276,12 @@ static HEALTH: Table = Table(&[
 
 /// The signals that may stop an instance, each with and without its prefix.
 pub(super) static SIGNALS: &[&str] = &[
-    "TERM", "INT", "QUIT", "HUP", "USR1", "USR2", "KILL", "SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP",
-    "SIGUSR1", "SIGUSR2", "SIGKILL",
+    "TERM", "INT", "QUIT", "HUP", "USR1", "USR2", "KILL", "SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1",
+    "SIGUSR2", "SIGKILL",
 ];
 
 static STOP: Table = Table(&[
-    Key::optional(
-        "signal",
-        "The signal that asks the process to exit; TERM by default.",
-        Shape::Word(SIGNALS),
-    ),
+    Key::optional("signal", "The signal that asks the process to exit; TERM by default.", Shape::Word(SIGNALS)),
     Key::optional(
         "grace",
         "How long to wait before all processes of the instance are killed; 30s by default.",
@@ -452,21 +316,9 @@ static HTTPS: Table = Table(&[
 ]);
 
 static LIMITS: Table = Table(&[
-    Key::optional(
-        "memory",
-        "Memory, such as 512M.",
-        Shape::Text(&rule::MEMORY),
-    ),
-    Key::optional(
-        "cpu",
-        "Processor cores, such as 1.5.",
-        Shape::Text(&rule::CPU),
-    ),
-    Key::optional(
-        "pids",
-        "The number of processes and threads.",
-        Shape::Whole(1..=quantity::PIDS_MAX as u64),
-    ),
+    Key::optional("memory", "Memory, such as 512M.", Shape::Text(&rule::MEMORY)),
+    Key::optional("cpu", "Processor cores, such as 1.5.", Shape::Text(&rule::CPU)),
+    Key::optional("pids", "The number of processes and threads.", Shape::Whole(1..=quantity::PIDS_MAX as u64)),
     Key::optional(
         "disk",
         "Disk space for what an instance writes in addition to its package, such as 2G.",
@@ -477,11 +329,7 @@ static LIMITS: Table = Table(&[
         "The requests of one address at each router, such as 100/s.",
         Shape::Text(&routing::RATE),
     ),
-    Key::optional(
-        "body",
-        "The largest body of a request, such as 10M.",
-        Shape::Text(&routing::BODY),
-    ),
+    Key::optional("body", "The largest body of a request, such as 10M.", Shape::Text(&routing::BODY)),
     Key::optional(
         "concurrent",
         "The requests in progress at each router, for all instances together.",

@@ -33,13 +33,7 @@ impl<'a> Line<'a> {
     fn new(number: u32, line: &'a str) -> Self {
         let text = line.trim_start();
         let indentation = line.chars().count().saturating_sub(text.chars().count());
-        Self {
-            number,
-            column: u32::try_from(indentation)
-                .unwrap_or(u32::MAX)
-                .saturating_add(1),
-            text: text.trim_end(),
-        }
+        Self { number, column: u32::try_from(indentation).unwrap_or(u32::MAX).saturating_add(1), text: text.trim_end() }
     }
 
     fn mistake(&self, message: impl Into<String>) -> Mistake {
@@ -47,13 +41,7 @@ impl<'a> Line<'a> {
     }
 
     fn mistake_at(&self, column: u32, message: impl Into<String>) -> Mistake {
-        Mistake {
-            position: Position {
-                line: self.number,
-                column,
-            },
-            message: message.into(),
-        }
+        Mistake { position: Position { line: self.number, column }, message: message.into() }
     }
 
     /// The column after this many characters of the text.
@@ -64,15 +52,8 @@ impl<'a> Line<'a> {
 
     /// The text after the hyphen of a list entry, with its column; the line itself if it is not a list entry.
     fn entry(&self) -> (u32, &'a str) {
-        let text = self
-            .text
-            .strip_prefix("- ")
-            .map_or(self.text, str::trim_start);
-        let before = self
-            .text
-            .chars()
-            .count()
-            .saturating_sub(text.chars().count());
+        let text = self.text.strip_prefix("- ").map_or(self.text, str::trim_start);
+        let before = self.text.chars().count().saturating_sub(text.chars().count());
         (self.column_after(before), text)
     }
 }
@@ -109,9 +90,7 @@ pub(super) fn find(text: &str, stop: Position, kind: &ErrorKind) -> Mistake {
 fn unknown(position: Position) -> Mistake {
     Mistake {
         position,
-        message:
-            "check the quotation marks, brackets, colons and indentation here and on the line above"
-                .to_owned(),
+        message: "check the quotation marks, brackets, colons and indentation here and on the line above".to_owned(),
     }
 }
 
@@ -119,10 +98,7 @@ fn unknown(position: Position) -> Mistake {
 fn leftover(line: &Line<'_>) -> Option<Mistake> {
     let message = if line.text.starts_with("```") {
         "this line comes from the page that the text was copied from; remove it"
-    } else if ["<<<<<<<", "=======", ">>>>>>>"]
-        .iter()
-        .any(|mark| line.text.starts_with(mark))
-    {
+    } else if ["<<<<<<<", "=======", ">>>>>>>"].iter().any(|mark| line.text.starts_with(mark)) {
         "this is a merge conflict; keep one of the two sides and remove git's markers"
     } else if line.text.starts_with("<!") || line.text.starts_with("<html") {
         "this is a web page"
@@ -193,12 +169,8 @@ fn space_after_colon(text: &str) -> Option<String> {
 fn missing_hyphen_space(line: &Line<'_>) -> Option<Mistake> {
     let text = line.text.strip_prefix('-')?;
     let (key, _) = text.split_once(':')?;
-    is_key(key).then(|| {
-        line.mistake(format!(
-            "a space is missing after the hyphen; write {}",
-            advice(&format!("- {text}"))
-        ))
-    })
+    is_key(key)
+        .then(|| line.mistake(format!("a space is missing after the hyphen; write {}", advice(&format!("- {text}")))))
 }
 
 /// `name shop`, `name = shop`, and text that is not indented far enough.
@@ -217,10 +189,7 @@ fn colon_for_equals(text: &str) -> Option<String> {
     let (key, value) = text.split_once('=')?;
     is_key(key.trim()).then(|| {
         let corrected = format!("{}: {}", key.trim(), value.trim());
-        format!(
-            "a colon is missing between the key and its value; write {}",
-            advice(&corrected)
-        )
+        format!("a colon is missing between the key and its value; write {}", advice(&corrected))
     })
 }
 
@@ -245,11 +214,7 @@ fn indentation(lines: &[Line<'_>]) -> Option<Mistake> {
     }
     columns.reverse();
     let list = columns.iter().map(u32::to_string).collect::<Vec<_>>();
-    let plural = if columns.len() == 1 {
-        "column"
-    } else {
-        "columns"
-    };
+    let plural = if columns.len() == 1 { "column" } else { "columns" };
     Some(current.mistake(format!(
         "this line begins in column {}, but the keys above that it could belong to begin in {plural} {}",
         current.column,

@@ -43,15 +43,13 @@ pub fn canonical_key(key: &str, value: &str) -> Result<String, String> {
         ["hsts"] => Ok("https.hsts".to_owned()),
         ["memory" | "cpu" | "disk"] => Ok(format!("limits.{key}")),
         [
-            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update"
-            | COMPARE | "exclusive" | "compress",
+            "command" | "port" | "health" | "scale" | "sleep" | "start_timeout" | "auto_update" | COMPARE | "exclusive"
+            | "compress",
         ]
         | ["https", "redirect" | "hsts"]
         | ["timeouts", "answer" | "idle"]
         | ["health" | "limits" | "scale", _] => Ok(key),
-        _ => Err(format!(
-            "`{key:.40}` cannot be set. The keys are {KEYS}. For variables, use `pm env set`"
-        )),
+        _ => Err(format!("`{key:.40}` cannot be set. The keys are {KEYS}. For variables, use `pm env set`")),
     }
 }
 
@@ -90,37 +88,19 @@ pub(super) fn apply(root: Rc<Node>, overrides: &Overrides) -> Rc<Node> {
     // This key belongs to the application, whichever type it was set for.
     let shared = overrides.values().filter_map(|values| values.get(COMPARE));
     let root = shared.fold(root, |root, value| {
-        with_override(
-            &root,
-            &format!("application.{COMPARE}"),
-            &value.replace(OFF, "false"),
-        )
+        with_override(&root, &format!("application.{COMPARE}"), &value.replace(OFF, "false"))
     });
-    let Some(types) = root
-        .get("instances")
-        .filter(|types| !overrides.is_empty() && !types.items().is_empty())
-    else {
+    let Some(types) = root.get("instances").filter(|types| !overrides.is_empty() && !types.items().is_empty()) else {
         return root;
     };
     let changed = types.items().iter().map(|node| {
-        let name = node
-            .get("name")
-            .and_then(|name| InstanceTypeName::parse(name.text()?).ok());
-        let values = name
-            .and_then(|name| overrides.get(&name))
-            .into_iter()
-            .flatten();
+        let name = node.get("name").and_then(|name| InstanceTypeName::parse(name.text()?).ok());
+        let values = name.and_then(|name| overrides.get(&name)).into_iter().flatten();
         values
             .filter(|(key, _)| *key != COMPARE)
-            .fold(Rc::clone(node), |node, (key, value)| {
-                with_override(&node, key, value)
-            })
+            .fold(Rc::clone(node), |node, (key, value)| with_override(&node, key, value))
     });
-    with_value(
-        &root,
-        &["instances"],
-        Some(types.with(Content::List(changed.collect()))),
-    )
+    with_value(&root, &["instances"], Some(types.with(Content::List(changed.collect()))))
 }
 
 fn with_override(node: &Node, key: &str, value: &str) -> Rc<Node> {
@@ -131,15 +111,8 @@ fn with_override(node: &Node, key: &str, value: &str) -> Rc<Node> {
         "health" if !is_off => vec![key, "path"],
         _ => key.split('.').collect(),
     };
-    let scalar = Scalar {
-        text: value.to_owned(),
-        plain: true,
-    };
-    with_value(
-        node,
-        &path,
-        (!is_off).then(|| node.with(Content::Scalar(scalar))),
-    )
+    let scalar = Scalar { text: value.to_owned(), plain: true };
+    with_value(node, &path, (!is_off).then(|| node.with(Content::Scalar(scalar))))
 }
 
 /// A copy of a mapping in which a path has another value, or none.
@@ -149,15 +122,10 @@ fn with_value(node: &Node, path: &[&str], value: Option<Rc<Node>>) -> Rc<Node> {
         let value = match node.get(key) {
             _ if rest.is_empty() => value,
             Some(inner) => Some(with_value(inner, rest, value)),
-            None => value
-                .map(|value| with_value(&node.with(Content::Map(Vec::new())), rest, Some(value))),
+            None => value.map(|value| with_value(&node.with(Content::Map(Vec::new())), rest, Some(value))),
         };
         entries.retain(|entry| entry.key != *key);
-        entries.extend(value.map(|value| Entry {
-            key: (*key).to_owned(),
-            position: node.position,
-            value,
-        }));
+        entries.extend(value.map(|value| Entry { key: (*key).to_owned(), position: node.position, value }));
     }
     node.with(Content::Map(entries))
 }

@@ -17,9 +17,7 @@ impl Path {
 
     /// The value under `key`. Unusual keys are quoted: `env["a b"]`.
     pub(super) fn key(&self, key: &str) -> Self {
-        let is_simple = !key.is_empty()
-            && key.len() <= super::limits::LABEL_MAX_BYTES
-            && is_alphanumeric_or(key, "_-");
+        let is_simple = !key.is_empty() && key.len() <= super::limits::LABEL_MAX_BYTES && is_alphanumeric_or(key, "_-");
         if !is_simple {
             return Self(format!("{}[{}]", self.0, excerpt(key)));
         }

@@ -19,9 +19,7 @@ pub const PIDS_MAX: u32 = 1_000_000;
 
 /// Parses `500ms`, `30s`, `5m`, `1h`, `1.5s`, `90d`, `1y`, or a plain number of seconds.
 pub fn span(text: &str) -> Option<Span> {
-    let digits_end = text
-        .find(|character: char| !character.is_ascii_digit() && character != '.')
-        .unwrap_or(text.len());
+    let digits_end = text.find(|character: char| !character.is_ascii_digit() && character != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at_checked(digits_end)?;
     let unit_ms = match unit {
         "ms" => 1,
@@ -50,9 +48,7 @@ pub fn is_memory(text: &str) -> bool {
 
 /// Converts a size that [`is_memory`] accepts to bytes.
 pub fn memory_bytes(text: &str) -> Option<u64> {
-    let digits_end = text
-        .find(|character: char| !character.is_ascii_digit())
-        .unwrap_or(text.len());
+    let digits_end = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at_checked(digits_end)?;
     let unit_bytes: u64 = match unit {
         "" => 1,
@@ -85,19 +81,13 @@ pub(super) fn rate(text: &str) -> Option<RequestRate> {
         _ => return None,
     };
     let count = count.trim_end_matches([' ', 'r']).parse().ok()?;
-    (count > 0).then_some(RequestRate {
-        count,
-        per: Span::seconds(seconds),
-    })
+    (count > 0).then_some(RequestRate { count, per: Span::seconds(seconds) })
 }
 
 /// Converts `70%` or `70` to 70.
 pub(super) fn percent(text: &str) -> Option<u32> {
     let number = text.strip_suffix('%').unwrap_or(text).trim_end();
-    number
-        .parse()
-        .ok()
-        .filter(|share| (1..=100).contains(share))
+    number.parse().ok().filter(|share| (1..=100).contains(share))
 }
 
 /// Converts `1.5` to 1500. Returns `None` unless `text` is a decimal number with at most three decimals.
@@ -108,11 +98,7 @@ fn thousandths(text: &str) -> Option<u64> {
         return None;
     }
     let fraction = format!("{fraction:0<3}").parse::<u64>().ok()?;
-    integer
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(1000)?
-        .checked_add(fraction)
+    integer.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(fraction)
 }
 
 #[cfg(test)]
@@ -155,21 +141,9 @@ mod tests {
         for text in ["512M", "1G", "1GiB", "1GB", "1048576", "2048K", "16T"] {
             assert!(is_memory(text), "{text}");
         }
-        for text in [
-            "",
-            "M",
-            "512",
-            "1K",
-            "17T",
-            "-1G",
-            "1.5G",
-            "1g",
-            "1P",
-            "1B",
-            "1GiBB",
-            "1Gii",
-            "99999999999999999999G",
-        ] {
+        for text in
+            ["", "M", "512", "1K", "17T", "-1G", "1.5G", "1g", "1P", "1B", "1GiBB", "1Gii", "99999999999999999999G"]
+        {
             assert!(!is_memory(text), "{text}");
         }
     }

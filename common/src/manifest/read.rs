@@ -25,13 +25,10 @@ use super::tree::{Content, Node, Position, Scalar};
 use crate::application::keep::KeptPath;
 use crate::application::overlap::Overlap;
 use crate::application::{
-    HOME, HealthSpec, HttpsSpec, InstanceTypeSpec, Limits, LogRetention, PlacementSpec,
-    PrepareSpec, ReleaseSpec, ServiceSpec, ShellScript, StopSignal, StopSpec, TimeoutsSpec,
-    VersionSpec,
+    HOME, HealthSpec, HttpsSpec, InstanceTypeSpec, Limits, LogRetention, PlacementSpec, PrepareSpec, ReleaseSpec,
+    ServiceSpec, ShellScript, StopSignal, StopSpec, TimeoutsSpec, VersionSpec,
 };
-use crate::id::{
-    ApplicationName, HostPattern, InstanceTypeName, NameError, PluginName, ServiceName,
-};
+use crate::id::{ApplicationName, HostPattern, InstanceTypeName, NameError, PluginName, ServiceName};
 use crate::secret::Hidden;
 use crate::time::Span;
 
@@ -43,10 +40,7 @@ pub(super) struct UnreadableValue {
 }
 
 const fn unreadable(node: &Node, expected: &'static str) -> UnreadableValue {
-    UnreadableValue {
-        position: node.position,
-        expected,
-    }
+    UnreadableValue { position: node.position, expected }
 }
 
 /// The value, or what could not be read.
@@ -67,17 +61,13 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
         application: name(require(application, "name")?, ApplicationName::parse)?,
         home: application.get("home").map(home).transpose()?,
         keep: Vec::new(),
-        skips_comparison: application.get("compare_releases").is_some()
-            && !boolean(application, "compare_releases")?,
+        skips_comparison: application.get("compare_releases").is_some() && !boolean(application, "compare_releases")?,
         backs_up: boolean(application, "backup_first")?,
         standby: boolean(application, "standby")?,
         recipe: recipe::recipe(root)?.map(|recipe| recipe.id),
         logs: application.get("logs").map(logs).transpose()?,
         prepare: prepare(application, &env)?,
-        release: application
-            .get("release")
-            .map(|node| release(node, &env))
-            .transpose()?,
+        release: application.get("release").map(|node| release(node, &env)).transpose()?,
         instance_types: items(root, "instances")
             .map(|instance| instance_type(instance, &env, directory))
             .collect::<Read<_>>()?,
@@ -94,31 +84,18 @@ pub(super) fn read(root: &Node) -> Read<VersionSpec> {
             instance_type.exclusive = boolean(node, "exclusive")?;
             instance_type.overlap = (!instance_type.exclusive).then_some(Overlap::Allowed);
         }
-        file_servers.extend(
-            node.get("static")
-                .map(|files| serving::file_server(files, instance_type))
-                .transpose()?,
-        );
+        file_servers.extend(node.get("static").map(|files| serving::file_server(files, instance_type)).transpose()?);
     }
     spec.instance_types.extend(file_servers);
-    if let Some(tools) = application
-        .get("tools")
-        .filter(|tools| !tools.entries().is_empty())
-    {
+    if let Some(tools) = application.get("tools").filter(|tools| !tools.entries().is_empty()) {
         spec.set_tools(&runtime::tools(tools)?);
     }
     Ok(spec)
 }
 
 /// Adds what images and Debian packages need: a build, even without commands, and the service for volumes.
-fn add_build_of_system(
-    application: &Node,
-    env: &BTreeMap<String, String>,
-    spec: &mut VersionSpec,
-) -> Read<()> {
-    let apt = items(application, "apt")
-        .map(text)
-        .collect::<Read<Vec<_>>>()?;
+fn add_build_of_system(application: &Node, env: &BTreeMap<String, String>, spec: &mut VersionSpec) -> Read<()> {
+    let apt = items(application, "apt").map(text).collect::<Read<Vec<_>>>()?;
     for instance_type in &mut spec.instance_types {
         instance_type.sandbox.has_apt = !apt.is_empty() && instance_type.runtime.image().is_none();
     }
@@ -127,10 +104,7 @@ fn add_build_of_system(
         (prepare.apt, prepare.env) = (apt, env.clone());
     }
     spec.store_volumes().then_some(()).ok_or_else(|| {
-        unreadable(
-            application,
-            "no service `image-volumes` next to volumes, which are stored under this name",
-        )
+        unreadable(application, "no service `image-volumes` next to volumes, which are stored under this name")
     })
 }
 
@@ -146,12 +120,9 @@ fn add_kept_paths(list: &Node, spec: &mut VersionSpec) -> Read<()> {
 
 /// The instance types whose quantity `pm scale` sets.
 pub(super) fn scaled(root: &Node) -> BTreeSet<InstanceTypeName> {
-    let has_no_quantity =
-        |node: &&Node| integer(node, "quantity", 0).is_ok_and(|quantity| quantity == 0);
+    let has_no_quantity = |node: &&Node| integer(node, "quantity", 0).is_ok_and(|quantity| quantity == 0);
     let scalable = items(root, "instances").filter(has_no_quantity);
-    scalable
-        .filter_map(|node| InstanceTypeName::parse(&text(node.get("name")?).ok()?).ok())
-        .collect()
+    scalable.filter_map(|node| InstanceTypeName::parse(&text(node.get("name")?).ok()?).ok()).collect()
 }
 
 /// Removes the slash that some people write at the end of a directory.
@@ -169,23 +140,13 @@ fn logs(node: &Node) -> Read<LogRetention> {
 
 fn prepare(application: &Node, env: &BTreeMap<String, String>) -> Read<Option<PrepareSpec>> {
     let prepare = application.get("prepare");
-    let own = prepare
-        .map(|prepare| scripts(prepare, "commands", None))
-        .transpose()?;
-    let scripts = Vec::from_iter(
-        files::script(application)?
-            .into_iter()
-            .chain(own.into_iter().flatten()),
-    );
+    let own = prepare.map(|prepare| scripts(prepare, "commands", None)).transpose()?;
+    let scripts = Vec::from_iter(files::script(application)?.into_iter().chain(own.into_iter().flatten()));
     if scripts.is_empty() {
         return Ok(None);
     }
     Ok(Some(PrepareSpec {
-        runtime: prepare
-            .and_then(|prepare| prepare.get("runtime"))
-            .map(runtime::environment)
-            .transpose()?
-            .flatten(),
+        runtime: prepare.and_then(|prepare| prepare.get("runtime")).map(runtime::environment).transpose()?.flatten(),
         scripts,
         apt: Vec::new(),
         env: env.clone(),
@@ -196,23 +157,14 @@ fn prepare(application: &Node, env: &BTreeMap<String, String>) -> Read<Option<Pr
 fn release(node: &Node, env: &BTreeMap<String, String>) -> Read<ReleaseSpec> {
     let commands = items(node, "commands").map(text);
     Ok(ReleaseSpec {
-        script: ShellScript {
-            commands: commands.collect::<Read<_>>()?,
-        },
-        instance_type: node
-            .get("instance")
-            .map(|node| name(node, InstanceTypeName::parse))
-            .transpose()?,
+        script: ShellScript { commands: commands.collect::<Read<_>>()? },
+        instance_type: node.get("instance").map(|node| name(node, InstanceTypeName::parse)).transpose()?,
         timeout: span(node, "timeout", RELEASE_TIMEOUT)?,
         env: env.clone(),
     })
 }
 
-fn instance_type(
-    node: &Node,
-    env: &BTreeMap<String, String>,
-    directory: Option<&str>,
-) -> Read<InstanceTypeSpec> {
+fn instance_type(node: &Node, env: &BTreeMap<String, String>, directory: Option<&str>) -> Read<InstanceTypeSpec> {
     let launch = require(node, "runtime")?;
     let parameters = launch.get("parameters");
     let mut merged = env.clone();
@@ -221,23 +173,14 @@ fn instance_type(
     let name = name(require(node, "name")?, InstanceTypeName::parse)?;
     let runtime = runtime::program(launch, &name)?;
     let (start_timeout, grace) = match runtime.image() {
-        Some(_) => (
-            crate::application::image::START_TIMEOUT,
-            crate::application::image::STOP_GRACE,
-        ),
+        Some(_) => (crate::application::image::START_TIMEOUT, crate::application::image::STOP_GRACE),
         None => (default::START_TIMEOUT, StopSpec::default().grace),
     };
     let scale = node.get("scale").map(serving::scale).transpose()?;
-    let quantity = integer(
-        node,
-        "quantity",
-        scale.as_ref().map_or(default::QUANTITY, |scale| scale.min),
-    )?;
+    let quantity = integer(node, "quantity", scale.as_ref().map_or(default::QUANTITY, |scale| scale.min))?;
     Ok(InstanceTypeSpec {
         name,
-        quantity: scale
-            .as_ref()
-            .map_or(quantity, |scale| scale.clamp_quantity(quantity)),
+        quantity: scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity)),
         scale,
         sleep: optional_span(Some(node), "sleep")?,
         directory: node.get("directory").map(text).transpose()?,
@@ -259,35 +202,25 @@ fn instance_type(
         env: merged,
         health: node.get("health").map(health).transpose()?,
         stop: stop(node.get("stop"), grace)?,
-        limits: node
-            .get("limits")
-            .map_or_else(|| Ok(Limits::default()), limits)?,
+        limits: node.get("limits").map_or_else(|| Ok(Limits::default()), limits)?,
         timeouts: TimeoutsSpec {
             answer: optional_span(node.get("timeouts"), "answer")?,
             idle: optional_span(node.get("timeouts"), "idle")?,
         },
         https: HttpsSpec {
-            redirect: node
-                .get("https")
-                .map_or(Ok(false), |https| boolean(https, "redirect"))?,
+            redirect: node.get("https").map_or(Ok(false), |https| boolean(https, "redirect"))?,
             hsts: optional_span(node.get("https"), "hsts")?,
         },
         start_timeout: optional_span(parameters, "start_timeout")?.unwrap_or(start_timeout),
-        standalone_wait: optional_span(parameters, "standalone_wait")?
-            .unwrap_or(default::STANDALONE_WAIT),
+        standalone_wait: optional_span(parameters, "standalone_wait")?.unwrap_or(default::STANDALONE_WAIT),
         // Without a port, there is nothing to request.
-        crons: crons::crons(node)?
-            .into_iter()
-            .filter(|cron| !standalone || cron.command.is_some())
-            .collect(),
+        crons: crons::crons(node)?.into_iter().filter(|cron| !standalone || cron.command.is_some()).collect(),
     })
 }
 
 fn placement(parameters: &Node) -> Read<PlacementSpec> {
     Ok(PlacementSpec {
-        tags: parameters
-            .get("tags")
-            .map_or_else(|| Ok(BTreeMap::new()), json_map)?,
+        tags: parameters.get("tags").map_or_else(|| Ok(BTreeMap::new()), json_map)?,
         zone: parameters.get("zone").map(text).transpose()?,
         node: None,
         spread_zones: parameters.get("spread").and_then(Node::text) == Some("zone"),
@@ -319,24 +252,16 @@ fn health(node: &Node) -> Read<HealthSpec> {
 fn stop(node: Option<&Node>, grace: Span) -> Read<StopSpec> {
     let signal = match node.and_then(|node| node.get("signal")) {
         None => StopSpec::default().signal,
-        Some(signal) => {
-            StopSignal::parse(&text(signal)?).ok_or_else(|| unreadable(signal, "a signal"))?
-        }
+        Some(signal) => StopSignal::parse(&text(signal)?).ok_or_else(|| unreadable(signal, "a signal"))?,
     };
-    Ok(StopSpec {
-        signal,
-        grace: optional_span(node, "grace")?.unwrap_or(grace),
-    })
+    Ok(StopSpec { signal, grace: optional_span(node, "grace")?.unwrap_or(grace) })
 }
 
 fn limits(node: &Node) -> Read<Limits> {
     Ok(Limits {
         memory: amount(node, "memory", quantity::memory_bytes)?,
         cpu_milli: amount(node, "cpu", quantity::cpu_milli)?,
-        pids: node
-            .get("pids")
-            .map(|_| integer(node, "pids", 0))
-            .transpose()?,
+        pids: node.get("pids").map(|_| integer(node, "pids", 0)).transpose()?,
         disk: amount(node, "disk", quantity::memory_bytes)?,
     })
 }
@@ -352,16 +277,10 @@ fn service(node: &Node) -> Read<ServiceSpec> {
     Ok(ServiceSpec {
         name: name(require(node, "name")?, ServiceName::parse)?,
         plugin: name(require(node, "plugin")?, PluginName::parse)?,
-        parameters: Hidden::new(
-            node.get("parameters")
-                .map_or_else(|| Ok(BTreeMap::new()), json_map)?,
-        ),
+        parameters: Hidden::new(node.get("parameters").map_or_else(|| Ok(BTreeMap::new()), json_map)?),
         env: variables(node)?,
         extensions: items(node, "extensions").map(text).collect::<Read<_>>()?,
-        version: node
-            .get("version")
-            .map(|_| integer(node, "version", 0))
-            .transpose()?,
+        version: node.get("version").map(|_| integer(node, "version", 0)).transpose()?,
         standby: boolean(node, "standby")?,
     })
 }
@@ -373,12 +292,8 @@ fn scripts(node: &Node, key: &str, directory: Option<&str>) -> Read<Vec<ShellScr
         let parameters = require(plugin, "parameters")?;
         let commands = match plugin.get("plugin").and_then(Node::text) {
             Some(PYTHON_PACKAGES) => scripts::python_packages(parameters)?,
-            Some(PERSISTENT_DIRECTORIES) => {
-                scripts::persistent_directories(parameters, directory.unwrap_or_default())?
-            }
-            _ => items(parameters, "commands")
-                .map(text)
-                .collect::<Read<_>>()?,
+            Some(PERSISTENT_DIRECTORIES) => scripts::persistent_directories(parameters, directory.unwrap_or_default())?,
+            _ => items(parameters, "commands").map(text).collect::<Read<_>>()?,
         };
         Ok(ShellScript { commands })
     });
@@ -390,18 +305,12 @@ fn variables(node: &Node) -> Read<BTreeMap<String, String>> {
 }
 
 fn texts(node: &Node) -> Read<BTreeMap<String, String>> {
-    node.entries()
-        .iter()
-        .map(|entry| Ok((entry.key.clone(), text(&entry.value)?)))
-        .collect()
+    node.entries().iter().map(|entry| Ok((entry.key.clone(), text(&entry.value)?))).collect()
 }
 
 /// Reads a mapping with arbitrary values.
 pub(super) fn json_map(node: &Node) -> Read<BTreeMap<String, Value>> {
-    node.entries()
-        .iter()
-        .map(|entry| Ok((entry.key.clone(), json_value(&entry.value)?)))
-        .collect()
+    node.entries().iter().map(|entry| Ok((entry.key.clone(), json_value(&entry.value)?))).collect()
 }
 
 fn json_value(node: &Node) -> Read<Value> {
@@ -413,8 +322,7 @@ fn json_value(node: &Node) -> Read<Value> {
 }
 
 fn require<'a>(node: &'a Node, key: &str) -> Read<&'a Node> {
-    node.get(key)
-        .ok_or_else(|| unreadable(node, "a mapping with every required key"))
+    node.get(key).ok_or_else(|| unreadable(node, "a mapping with every required key"))
 }
 
 fn items<'a>(node: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> + use<'a> {
@@ -429,15 +337,11 @@ fn parse_list<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Option<T>) -> R
 }
 
 fn text(node: &Node) -> Read<String> {
-    node.text()
-        .map(str::to_owned)
-        .ok_or_else(|| unreadable(node, "text"))
+    node.text().map(str::to_owned).ok_or_else(|| unreadable(node, "text"))
 }
 
 fn parsed<T>(node: &Node, expected: &'static str, read: impl Fn(&str) -> Option<T>) -> Read<T> {
-    node.text()
-        .and_then(read)
-        .ok_or_else(|| unreadable(node, expected))
+    node.text().and_then(read).ok_or_else(|| unreadable(node, expected))
 }
 
 fn name<T>(node: &Node, parse: impl Fn(&str) -> Result<T, NameError>) -> Read<T> {
@@ -448,25 +352,18 @@ fn integer(node: &Node, key: &str, default: u32) -> Read<u32> {
     let Some(value) = node.get(key) else {
         return Ok(default);
     };
-    parsed(value, "a whole number", |text| {
-        u32::try_from(parse_integer(text)?).ok()
-    })
+    parsed(value, "a whole number", |text| u32::try_from(parse_integer(text)?).ok())
 }
 
 fn boolean(node: &Node, key: &str) -> Read<bool> {
     let Some(value) = node.get(key) else {
         return Ok(false);
     };
-    value
-        .scalar()
-        .and_then(Scalar::boolean)
-        .ok_or_else(|| unreadable(value, "true or false"))
+    value.scalar().and_then(Scalar::boolean).ok_or_else(|| unreadable(value, "true or false"))
 }
 
 fn optional_span(node: Option<&Node>, key: &str) -> Read<Option<Span>> {
-    node.filter(|node| node.get(key).is_some())
-        .map(|node| span(node, key, Span::default()))
-        .transpose()
+    node.filter(|node| node.get(key).is_some()).map(|node| span(node, key, Span::default())).transpose()
 }
 
 fn span(node: &Node, key: &str, default: Span) -> Read<Span> {

@@ -19,10 +19,8 @@ pub fn render_faults(file: &str, text: &str, faults: &[Fault]) -> String {
     let mut result = String::new();
     for fault in faults {
         result.push_str(&headline(file, fault));
-        let line = usize::try_from(fault.line)
-            .ok()
-            .and_then(|line| line.checked_sub(1))
-            .and_then(|index| lines.get(index));
+        let line =
+            usize::try_from(fault.line).ok().and_then(|line| line.checked_sub(1)).and_then(|index| lines.get(index));
         if let Some(line) = line {
             result.push_str(&frame(line, fault));
         }
@@ -32,39 +30,21 @@ pub fn render_faults(file: &str, text: &str, faults: &[Fault]) -> String {
 
 fn headline(file: &str, fault: &Fault) -> String {
     let colon = if fault.path.is_empty() { "" } else { ": " };
-    format!(
-        "{file}:{}:{}: {}{colon}{}\n",
-        fault.line, fault.column, fault.path, fault.message
-    )
+    format!("{file}:{}:{}: {}{colon}{}\n", fault.line, fault.column, fault.path, fault.message)
 }
 
 /// The line with its number, and a caret below the column.
 fn frame(line: &str, fault: &Fault) -> String {
     let number = fault.line.to_string();
     let margin = " ".repeat(number.len());
-    let column = usize::try_from(fault.column)
-        .unwrap_or(usize::MAX)
-        .saturating_sub(1);
-    let first = if column < SHOWN_CHARACTERS {
-        0
-    } else {
-        column.saturating_sub(SHOWN_CHARACTERS / 2)
-    };
+    let column = usize::try_from(fault.column).unwrap_or(usize::MAX).saturating_sub(1);
+    let first = if column < SHOWN_CHARACTERS { 0 } else { column.saturating_sub(SHOWN_CHARACTERS / 2) };
     let visible: String = line
         .chars()
         .skip(first)
         .take(SHOWN_CHARACTERS)
-        .map(|character| {
-            if character.is_control() {
-                ' '
-            } else {
-                character
-            }
-        })
+        .map(|character| if character.is_control() { ' ' } else { character })
         .collect();
     let indent = " ".repeat(column.saturating_sub(first));
-    format!(
-        "  {number} | {}\n  {margin} | {indent}^\n",
-        visible.trim_end()
-    )
+    format!("  {number} | {}\n  {margin} | {indent}^\n", visible.trim_end())
 }

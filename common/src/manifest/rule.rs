@@ -1,9 +1,7 @@
 //! Rules for single texts: names, hostnames, paths, durations, sizes.
 
 use crate::cron::{Schedule, ScheduleError, Zone};
-use crate::id::{
-    ApplicationName, CronName, HostPattern, InstanceTypeName, PluginName, ServiceName,
-};
+use crate::id::{ApplicationName, CronName, HostPattern, InstanceTypeName, PluginName, ServiceName};
 use crate::launch;
 use crate::text::is_alphanumeric_or;
 
@@ -25,11 +23,7 @@ pub(super) struct Rule {
 impl Rule {
     /// A rule that has no regular expression.
     pub(super) const fn new(expected: &'static str, check: fn(&str) -> Result<(), String>) -> Self {
-        Self {
-            expected,
-            check,
-            pattern: None,
-        }
+        Self { expected, check, pattern: None }
     }
 }
 
@@ -76,33 +70,25 @@ pub(super) static VERSION: Rule = Rule {
 };
 
 /// A launch command. Whether it may use the port depends on the instance type.
-pub(super) static LAUNCH_COMMAND: Rule = Rule::new(
-    "a command, which is split into words as in a shell, but runs without one",
-    |text| {
+pub(super) static LAUNCH_COMMAND: Rule =
+    Rule::new("a command, which is split into words as in a shell, but runs without one", |text| {
         check_length(text, TEXT_MAX_BYTES)?;
         // Checks only the form, so any port will do.
-        launch::arguments(text, Some(1))
-            .map(drop)
-            .map_err(|error| error.to_string())
-    },
-);
+        launch::arguments(text, Some(1)).map(drop).map_err(|error| error.to_string())
+    });
 
 /// The command of a cron, which has no port.
 pub(super) static CRON_COMMAND: Rule = Rule {
     expected: LAUNCH_COMMAND.expected,
     check: |text| {
         check_length(text, TEXT_MAX_BYTES)?;
-        launch::arguments(text, None)
-            .map(drop)
-            .map_err(|error| error.to_string())
+        launch::arguments(text, None).map(drop).map_err(|error| error.to_string())
     },
     pattern: None,
 };
 
 /// A line of a script.
-pub(super) static COMMAND: Rule = Rule::new("a line of a bash script", |text| {
-    check_length(text, TEXT_MAX_BYTES)
-});
+pub(super) static COMMAND: Rule = Rule::new("a line of a bash script", |text| check_length(text, TEXT_MAX_BYTES));
 
 /// The directory to serve.
 pub(super) static DOCUMENT_ROOT: Rule = Rule {
@@ -112,17 +98,14 @@ pub(super) static DOCUMENT_ROOT: Rule = Rule {
 };
 
 /// The directory in which processes see the package.
-pub(super) static HOME: Rule = Rule {
-    expected: "an absolute path, such as /app or /home/dotcloud",
-    check: home,
-    pattern: Some(r"^/[^/]"),
-};
+pub(super) static HOME: Rule =
+    Rule { expected: "an absolute path, such as /app or /home/dotcloud", check: home, pattern: Some(r"^/[^/]") };
 
 /// A path to keep. The rest of its rules depend on `home`, and are checked with it.
-pub(super) static KEPT_PATH: Rule = Rule::new(
-    "a directory or file of the application, such as `data` or `db.sqlite3`",
-    |text| check_length(text, TEXT_MAX_BYTES),
-);
+pub(super) static KEPT_PATH: Rule =
+    Rule::new("a directory or file of the application, such as `data` or `db.sqlite3`", |text| {
+        check_length(text, TEXT_MAX_BYTES)
+    });
 
 /// A hostname.
 pub(super) static HOSTNAME: Rule = Rule {
@@ -157,10 +140,7 @@ pub(super) static RUNSPEC: Rule = Rule::new(
 );
 
 /// A time zone.
-pub(super) static TIMEZONE: Rule = Rule::new(
-    "the IANA name of a time zone, such as UTC or Europe/Paris",
-    timezone,
-);
+pub(super) static TIMEZONE: Rule = Rule::new("the IANA name of a time zone, such as UTC or Europe/Paris", timezone);
 
 /// A user name of HTTP basic authentication.
 pub(super) static USERNAME: Rule = Rule {
@@ -244,9 +224,7 @@ pub(super) static CPU: Rule = Rule {
 };
 
 /// The value of a variable.
-pub(super) static VARIABLE: Rule = Rule::new("the value of a variable", |text| {
-    check_length(text, TEXT_MAX_BYTES)
-});
+pub(super) static VARIABLE: Rule = Rule::new("the value of a variable", |text| check_length(text, TEXT_MAX_BYTES));
 
 /// Nothing to add to `expected`.
 pub(super) fn require(is_valid: bool) -> Result<(), String> {
@@ -257,10 +235,7 @@ fn check_length(text: &str, max: usize) -> Result<(), String> {
     if text.len() <= max {
         return Ok(());
     }
-    Err(format!(
-        "it has {} bytes; at most {max} are allowed",
-        text.len()
-    ))
+    Err(format!("it has {} bytes; at most {max} are allowed", text.len()))
 }
 
 fn is_label(text: &str) -> bool {
@@ -288,9 +263,7 @@ fn timezone(text: &str) -> Result<(), String> {
     if Zone::parse(text).is_ok() {
         return Ok(());
     }
-    Err(nearest_zone(text)
-        .map(|suggestion| format!("did you mean `{suggestion}`?"))
-        .unwrap_or_default())
+    Err(nearest_zone(text).map(|suggestion| format!("did you mean `{suggestion}`?")).unwrap_or_default())
 }
 
 fn document_root(text: &str) -> Result<(), String> {
@@ -309,8 +282,8 @@ fn document_root(text: &str) -> Result<(), String> {
 
 /// Directories that belong to the node's system or to the platform.
 const RESERVED_PATHS: [&str; 19] = [
-    "bin", "boot", "data", "dev", "etc", "gnu", "lib", "lib32", "lib64", "libx32", "nix", "proc",
-    "root", "run", "sbin", "sys", "tmp", "usr", "var",
+    "bin", "boot", "data", "dev", "etc", "gnu", "lib", "lib32", "lib64", "libx32", "nix", "proc", "root", "run",
+    "sbin", "sys", "tmp", "usr", "var",
 ];
 
 fn home(text: &str) -> Result<(), String> {
@@ -319,8 +292,7 @@ fn home(text: &str) -> Result<(), String> {
         return Err(String::new());
     };
     let mut parts = path.trim_end_matches('/').split('/');
-    let is_plain =
-        |part: &str| !matches!(part, "" | "." | "..") && !part.contains(['\n', '\t', ':']);
+    let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(['\n', '\t', ':']);
     require(parts.clone().all(is_plain))?;
     match parts.next() {
         Some(first) if RESERVED_PATHS.contains(&first) => Err(format!(
@@ -340,9 +312,7 @@ fn hostname(text: &str) -> Result<(), String> {
         return Ok(());
     }
     if text == "*" {
-        return Err(
-            "a bare wildcard would receive the requests of all other applications".to_owned(),
-        );
+        return Err("a bare wildcard would receive the requests of all other applications".to_owned());
     }
     if text.contains("://") {
         return Err("it must not have a scheme".to_owned());
@@ -354,9 +324,7 @@ fn hostname(text: &str) -> Result<(), String> {
         return Err("it must not have a path".to_owned());
     }
     if !text.is_ascii() {
-        return Err(
-            "write an international name in its ASCII form, which begins with xn--".to_owned(),
-        );
+        return Err("write an international name in its ASCII form, which begins with xn--".to_owned());
     }
     Err(String::new())
 }

@@ -28,17 +28,10 @@ pub const GO: &str = "paasmaker.runtime.go";
 pub const IMAGE: &str = "paasmaker.runtime.image";
 
 /// Runtime names of 2013, and the runtimes that replace them.
-const LEGACY_NAMES: [(&str, &str); 2] = [
-    ("paasmaker.runtime.node.nvm", NODE),
-    ("paasmaker.runtime.ruby.rbenv", RUBY),
-];
+const LEGACY_NAMES: [(&str, &str); 2] = [("paasmaker.runtime.node.nvm", NODE), ("paasmaker.runtime.ruby.rbenv", RUBY)];
 
 /// The first parts of versions from 2013 that are no longer maintained.
-const END_OF_LIFE: [(&str, &[&str]); 3] = [
-    (PHP, &["5.2", "5.3", "5.4", "5.5"]),
-    (NODE, &["0"]),
-    (RUBY, &["1"]),
-];
+const END_OF_LIFE: [(&str, &[&str]); 3] = [(PHP, &["5.2", "5.3", "5.4", "5.5"]), (NODE, &["0"]), (RUBY, &["1"])];
 
 /// The version for manifests that do not name one.
 pub const LATEST: &str = "latest";
@@ -120,9 +113,7 @@ pub(super) fn version<'a>(name: &str, text: &'a str) -> &'a str {
 /// True for a version that is no longer maintained, so that the newest one replaces it.
 pub(super) fn is_end_of_life(name: &str, version: &str) -> bool {
     let number = version.trim_start_matches('v');
-    let mut ended = END_OF_LIFE
-        .iter()
-        .filter(|(runtime, _)| *runtime == current_name(name));
+    let mut ended = END_OF_LIFE.iter().filter(|(runtime, _)| *runtime == current_name(name));
     ended.any(|(_, versions)| {
         versions.iter().any(|ended| {
             let rest = number.strip_prefix(ended);

@@ -68,34 +68,22 @@ fn number(text: &str) -> Option<Result<Number, &'static str>> {
 
 fn radix(digits: &str, radix: u32) -> Option<Result<Number, &'static str>> {
     let is_number = !digits.is_empty() && digits.chars().all(|digit| digit.is_digit(radix));
-    is_number.then(|| {
-        u64::from_str_radix(digits, radix)
-            .map(Number::from)
-            .map_err(|_| TOO_LARGE)
-    })
+    is_number.then(|| u64::from_str_radix(digits, radix).map(Number::from).map_err(|_| TOO_LARGE))
 }
 
 const TOO_LARGE: &str = "a whole number must fit into 64 bits; quote it to keep it as text";
 
 fn integer(text: &str) -> Result<Number, &'static str> {
     let digits = text.strip_prefix('+').unwrap_or(text);
-    digits
-        .parse::<u64>()
-        .map(Number::from)
-        .or_else(|_| digits.parse::<i64>().map(Number::from))
-        .map_err(|_| TOO_LARGE)
+    digits.parse::<u64>().map(Number::from).or_else(|_| digits.parse::<i64>().map(Number::from)).map_err(|_| TOO_LARGE)
 }
 
 fn float(text: &str) -> Result<Number, &'static str> {
-    text.parse()
-        .ok()
-        .and_then(Number::from_f64)
-        .ok_or("a number must fit into 64 bits; quote it to keep it as text")
+    text.parse().ok().and_then(Number::from_f64).ok_or("a number must fit into 64 bits; quote it to keep it as text")
 }
 
 fn is_inf_or_nan(unsigned: &str, has_no_sign: bool) -> bool {
-    matches!(unsigned, ".inf" | ".Inf" | ".INF")
-        || has_no_sign && matches!(unsigned, ".nan" | ".NaN" | ".NAN")
+    matches!(unsigned, ".inf" | ".Inf" | ".INF") || has_no_sign && matches!(unsigned, ".nan" | ".NaN" | ".NAN")
 }
 
 fn is_digits(text: &str) -> bool {
@@ -113,8 +101,8 @@ fn is_float(unsigned: &str) -> bool {
         Some((whole, fraction)) => is_digits(whole) && (fraction.is_empty() || is_digits(fraction)),
         None => is_digits(mantissa),
     };
-    let exponent_is_number = exponent
-        .is_none_or(|exponent| is_digits(exponent.strip_prefix(['-', '+']).unwrap_or(exponent)));
+    let exponent_is_number =
+        exponent.is_none_or(|exponent| is_digits(exponent.strip_prefix(['-', '+']).unwrap_or(exponent)));
     mantissa_is_number && exponent_is_number
 }
 
@@ -125,10 +113,7 @@ mod tests {
     use super::*;
 
     fn plain(text: &str) -> Scalar {
-        Scalar {
-            text: text.to_owned(),
-            plain: true,
-        }
+        Scalar { text: text.to_owned(), plain: true }
     }
 
     #[test]
@@ -143,10 +128,7 @@ mod tests {
             ("-12", json!(-12)),
             ("0x1F", json!(31)),
             ("0o17", json!(15)),
-            (
-                "18446744073709551615",
-                json!(18_446_744_073_709_551_615_u64),
-            ),
+            ("18446744073709551615", json!(18_446_744_073_709_551_615_u64)),
             ("1.5", json!(1.5)),
             (".5", json!(0.5)),
             ("1.", json!(1.0)),
@@ -164,10 +146,7 @@ mod tests {
 
     #[test]
     fn quoted_scalar_is_text() {
-        let quoted = Scalar {
-            text: "12".to_owned(),
-            plain: false,
-        };
+        let quoted = Scalar { text: "12".to_owned(), plain: false };
 
         assert_eq!(quoted.json(), Ok(json!("12")));
     }

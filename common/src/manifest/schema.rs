@@ -13,19 +13,13 @@ use super::shape::{Key, List, Parameters, Plugin, Shape, Table, UnknownPlugins};
 /// The schema of a manifest.
 pub fn schema() -> Value {
     let mut schema = table(&ROOT);
-    schema.insert(
-        "$schema".to_owned(),
-        json!("https://json-schema.org/draft/2020-12/schema"),
-    );
+    schema.insert("$schema".to_owned(), json!("https://json-schema.org/draft/2020-12/schema"));
     schema.insert("title".to_owned(), json!("Paasmaker manifest, format 1"));
     Value::Object(schema)
 }
 
 fn table(table: &Table) -> Map<String, Value> {
-    let properties: Map<String, Value> = table
-        .keys()
-        .map(|key| (key.name.to_owned(), property(key)))
-        .collect();
+    let properties: Map<String, Value> = table.keys().map(|key| (key.name.to_owned(), property(key))).collect();
     let mut schema = Map::new();
     schema.insert("type".to_owned(), json!("object"));
     schema.insert("additionalProperties".to_owned(), json!(false));
@@ -40,11 +34,7 @@ fn table(table: &Table) -> Map<String, Value> {
 }
 
 fn required(table: &Table) -> Value {
-    table
-        .keys()
-        .filter(|key| key.required && key.unless.is_none())
-        .map(|key| json!(key.name))
-        .collect()
+    table.keys().filter(|key| key.required && key.unless.is_none()).map(|key| json!(key.name)).collect()
 }
 
 fn property(key: &Key) -> Value {
@@ -123,9 +113,8 @@ fn plugin(plugin: &Plugin) -> Map<String, Value> {
         UnknownPlugins::KeptOrNone => Some(json!({"type": ["string", "null"]})),
     };
     if let Some(name) = name
-        && let Some(Value::Object(property)) = schema
-            .get_mut("properties")
-            .and_then(|properties| properties.get_mut("plugin"))
+        && let Some(Value::Object(property)) =
+            schema.get_mut("properties").and_then(|properties| properties.get_mut("plugin"))
     {
         property.remove("type");
         property.remove("pattern");
@@ -162,8 +151,6 @@ fn case(name: &str, parameters: &Table) -> Value {
 fn object(value: Value) -> Map<String, Value> {
     match value {
         Value::Object(map) => map,
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => {
-            Map::new()
-        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => Map::new(),
     }
 }

@@ -138,11 +138,7 @@ impl Server {
         let Some((programs, data)) = numbers(programs).zip(numbers(data)) else {
             return false;
         };
-        if self.reads_older {
-            programs >= data
-        } else {
-            programs.0 == data.0
-        }
+        if self.reads_older { programs >= data } else { programs.0 == data.0 }
     }
 }
 
@@ -167,23 +163,12 @@ pub static KINDS: [ServiceKind; 6] = [
         ],
         database: None,
     },
-    ServiceKind {
-        plugin: PROGRAM,
-        port: 0,
-        protocol: "",
-        variables: &[],
-        database: None,
-    },
+    ServiceKind { plugin: PROGRAM, port: 0, protocol: "", variables: &[], database: None },
 ];
 
 /// The services, in the order in which editors offer them.
-pub(super) const SERVICES: &[KnownPlugin] = &[
-    KnownPlugin {
-        name: PARAMETERS,
-        parameters: Parameters::Free,
-    },
-    KnownPlugin::new(FILESYSTEM, &Table(&[])),
-];
+pub(super) const SERVICES: &[KnownPlugin] =
+    &[KnownPlugin { name: PARAMETERS, parameters: Parameters::Free }, KnownPlugin::new(FILESYSTEM, &Table(&[]))];
 
 /// The credentials of a directory service.
 pub fn directory_credentials(name: &ServiceName) -> serde_json::Map<String, serde_json::Value> {

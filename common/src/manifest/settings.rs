@@ -44,12 +44,7 @@ pub enum SettingValue {
 impl Setting {
     /// Creates a fault at the position of the value.
     pub fn fault(&self, message: impl Into<String>) -> Fault {
-        Fault {
-            line: self.line,
-            column: self.column,
-            path: self.key.clone(),
-            message: message.into(),
-        }
+        Fault { line: self.line, column: self.column, path: self.key.clone(), message: message.into() }
     }
 }
 
@@ -73,10 +68,7 @@ pub fn settings(text: &str, keys: &[&str]) -> Result<Vec<Setting>, Vec<Fault>> {
         Content::Scalar(_) | Content::List(_) => {
             let hint = root.text().and_then(mistake::mapping_hint);
             let hint = hint.map(|hint| format!(": {hint}")).unwrap_or_default();
-            let message = format!(
-                "found {}{hint}; expected lines such as `name: one`",
-                describe_node(&root)
-            );
+            let message = format!("found {}{hint}; expected lines such as `name: one`", describe_node(&root));
             faults.push(root.position, &Path::root(), message);
         }
     }
@@ -87,22 +79,13 @@ fn setting(entry: &Entry, keys: &[&str], faults: &mut Faults) -> Option<Setting>
     let path = Path::root().key(&entry.key);
     if !keys.contains(&entry.key.as_str()) {
         let suggestion = did_you_mean(nearest(&entry.key, keys.iter().copied()));
-        let message = format!(
-            "unknown key {}{suggestion} (allowed: {})",
-            excerpt(&entry.key),
-            keys.join(", ")
-        );
+        let message = format!("unknown key {}{suggestion} (allowed: {})", excerpt(&entry.key), keys.join(", "));
         faults.push(entry.position, &path, message);
         return None;
     }
     let Position { line, column } = entry.value.position;
     match read_value(&entry.value) {
-        Ok(value) => Some(Setting {
-            key: entry.key.clone(),
-            line,
-            column,
-            value,
-        }),
+        Ok(value) => Some(Setting { key: entry.key.clone(), line, column, value }),
         Err((location, message)) => {
             faults.push(location, &path, message);
             None
@@ -117,18 +100,13 @@ fn read_value(node: &Node) -> Result<SettingValue, (Position, String)> {
         Content::List(items) => {
             let text = |item: &Node| {
                 let text = item.text().map(str::to_owned);
-                text.ok_or_else(|| {
-                    (
-                        item.position,
-                        format!("found {}; expected text", describe_node(item)),
-                    )
-                })
+                text.ok_or_else(|| (item.position, format!("found {}; expected text", describe_node(item))))
             };
             let texts: Result<Vec<String>, _> = items.iter().map(|item| text(item)).collect();
             texts.map(SettingValue::List)
         }
-        Content::Map(_) => json_map(node)
-            .map(SettingValue::Map)
-            .map_err(|misread| (misread.position, misread.expected.to_owned())),
+        Content::Map(_) => {
+            json_map(node).map(SettingValue::Map).map_err(|misread| (misread.position, misread.expected.to_owned()))
+        }
     }
 }

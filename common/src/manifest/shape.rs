@@ -45,22 +45,12 @@ pub(super) struct Key {
 impl Key {
     /// A required key.
     pub(super) const fn required(name: &'static str, summary: &'static str, shape: Shape) -> Self {
-        Self {
-            name,
-            summary,
-            shape,
-            required: true,
-            unless: None,
-            without_effect: None,
-        }
+        Self { name, summary, shape, required: true, unless: None, without_effect: None }
     }
 
     /// An optional key.
     pub(super) const fn optional(name: &'static str, summary: &'static str, shape: Shape) -> Self {
-        Self {
-            required: false,
-            ..Self::required(name, summary, shape)
-        }
+        Self { required: false, ..Self::required(name, summary, shape) }
     }
 
     /// Lets another key replace this required one.

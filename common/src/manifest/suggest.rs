@@ -42,10 +42,7 @@ pub(super) fn nearest_zone(found: &str) -> Option<String> {
     let misspelt = || {
         let cities = names.iter().filter_map(|name| city(name)).filter(is_near);
         let is_word = wanted.len() > STEM_MIN_BYTES;
-        is_word
-            .then(|| nearest(&wanted, cities))
-            .flatten()
-            .and_then(zone_for_city)
+        is_word.then(|| nearest(&wanted, cities)).flatten().and_then(zone_for_city)
     };
     zone_for_city(&wanted).or_else(misspelt).cloned()
 }

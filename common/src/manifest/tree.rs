@@ -73,22 +73,13 @@ pub struct Entry {
 impl Node {
     /// Another value at the same position.
     pub(super) fn with(&self, content: Content) -> Rc<Self> {
-        Rc::new(Self {
-            position: self.position,
-            merge_tag: self.merge_tag,
-            content,
-            cost: self.cost,
-        })
+        Rc::new(Self { position: self.position, merge_tag: self.merge_tag, content, cost: self.cost })
     }
 
     /// The entries of the list under a key, or the single value that stands for one.
     pub fn one_or_more(&self, key: &str) -> impl Iterator<Item = &Self> + use<'_> {
         let value = self.get(key);
-        let items = value
-            .map(Self::items)
-            .unwrap_or_default()
-            .iter()
-            .map(|item| &**item);
+        let items = value.map(Self::items).unwrap_or_default().iter().map(|item| &**item);
         items.chain(value.filter(|value| value.text().is_some()))
     }
 
@@ -128,9 +119,7 @@ impl Node {
 
     /// The text of a scalar that is not null.
     pub fn text(&self) -> Option<&str> {
-        self.scalar()
-            .filter(|scalar| !scalar.is_null())
-            .map(|scalar| scalar.text.as_str())
+        self.scalar().filter(|scalar| !scalar.is_null()).map(|scalar| scalar.text.as_str())
     }
 
     /// True for a scalar that means null.

@@ -208,25 +208,15 @@ mod tests {
 
     #[test]
     fn released_protocol_versions_get_no_new_features() {
-        let count = |version| {
-            Feature::VERSIONS
-                .iter()
-                .filter(|since| **since == version)
-                .count()
-        };
+        let count = |version| Feature::VERSIONS.iter().filter(|since| **since == version).count();
 
         assert_eq!([2, 3, 4, 5, 6].map(count), [30, 47, 35, 17, 13]);
-        assert!(
-            Feature::VERSIONS
-                .iter()
-                .all(|since| *since <= ProtocolVersion::CURRENT.0)
-        );
+        assert!(Feature::VERSIONS.iter().all(|since| *since <= ProtocolVersion::CURRENT.0));
     }
 
     #[test]
     fn feature_is_supported_from_its_version_on() {
-        let supported =
-            [2, 3, 4].map(|version| ProtocolVersion(version).supports(Feature::SshKeys));
+        let supported = [2, 3, 4].map(|version| ProtocolVersion(version).supports(Feature::SshKeys));
 
         assert_eq!(supported, [false, true, true]);
         assert_eq!(Feature::SshKeys.to_string(), "SSH keys");

@@ -2,21 +2,9 @@
 
 /// Holes through which strangers get in: the recipe, its first version without the hole, and the effect.
 pub(super) const HOLES: [(&str, &str, &str); 3] = [
-    (
-        "mediawiki",
-        "1.43",
-        "visitors may be able to read the pages of a private wiki (CVE-2026-132736)",
-    ),
-    (
-        "gitea",
-        "1.27.1",
-        "anyone who can see a repository can read its passwords and run code (CVE-2026-59774)",
-    ),
-    (
-        "wordpress",
-        "6.8",
-        "unless it was built after 2026-12-19, visitors may be able to run code (CVE-2026-87902)",
-    ),
+    ("mediawiki", "1.43", "visitors may be able to read the pages of a private wiki (CVE-2026-132736)"),
+    ("gitea", "1.27.1", "anyone who can see a repository can read its passwords and run code (CVE-2026-59774)"),
+    ("wordpress", "6.8", "unless it was built after 2026-12-19, visitors may be able to run code (CVE-2026-87902)"),
 ];
 
 /// The ends of support for the recipes that had no `supported_until`: the recipe, its version, and the day.

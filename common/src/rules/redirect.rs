@@ -28,33 +28,24 @@ impl Redirect {
     /// The reason, which completes "the line …".
     pub fn parse(line: &str) -> Result<Option<Self>, &'static str> {
         // A target may contain `#`, but only a comment begins with it.
-        let mut fields = line
-            .split_whitespace()
-            .take_while(|word| !word.starts_with('#'))
-            .fuse();
+        let mut fields = line.split_whitespace().take_while(|word| !word.starts_with('#')).fuse();
         let Some(from) = fields.next() else {
             return Ok(None);
         };
-        let to = fields
-            .next()
-            .ok_or("is not a line such as `/old /new 301`")?;
+        let to = fields.next().ok_or("is not a line such as `/old /new 301`")?;
         let code = fields.next().unwrap_or("301");
-        let Ok(status @ (200 | 301..=303 | 307 | 308 | 404)) = code.trim_end_matches('!').parse()
-        else {
+        let Ok(status @ (200 | 301..=303 | 307 | 308 | 404)) = code.trim_end_matches('!').parse() else {
             return Err("has conditions or a status that this server does not support");
         };
         if !from.starts_with('/') || fields.next().is_some() {
             return Err("has conditions that this server does not support");
         }
         let is_partial = |part: &str| {
-            part.strip_prefix(':').is_some_and(|name| {
-                name.contains(|one: char| !one.is_alphanumeric() && !"_-".contains(one))
-            })
+            part.strip_prefix(':')
+                .is_some_and(|name| name.contains(|one: char| !one.is_alphanumeric() && !"_-".contains(one)))
         };
         if from.split('/').any(is_partial)
-            || from
-                .split_once('*')
-                .is_some_and(|(_, rest)| rest.trim_end_matches('/').contains(['/', '*']))
+            || from.split_once('*').is_some_and(|(_, rest)| rest.trim_end_matches('/').contains(['/', '*']))
         {
             return Err(
                 "has a `*` before another name, or a `:name` that is only part of one, which this server does not support",
@@ -63,12 +54,7 @@ impl Redirect {
         if to.contains(|one: char| one.is_ascii_control()) {
             return Err("has a character that is invalid in URLs");
         }
-        let redirect = Self {
-            from: PathPattern::of(from),
-            to: to.to_owned(),
-            status,
-            is_forced: code.ends_with('!'),
-        };
+        let redirect = Self { from: PathPattern::of(from), to: to.to_owned(), status, is_forced: code.ends_with('!') };
         if !redirect.is_redirect() && !to.starts_with('/') {
             return Err("requests pages from another server");
         }
@@ -94,11 +80,7 @@ impl Redirect {
     /// The target for the decoded names of a path; none if they do not match, or would be redirected forever.
     pub fn target(&self, names: &[String]) -> Option<String> {
         let target = self.substitute(names)?;
-        let has_arrived = |to: &str| {
-            PathPattern::of(&to.replace(":splat", "*"))
-                .find(names)
-                .is_some()
-        };
+        let has_arrived = |to: &str| PathPattern::of(&to.replace(":splat", "*")).find(names).is_some();
         (!self.is_endless() || !local_path(&self.to).is_some_and(has_arrived)).then_some(target)
     }
 
@@ -110,9 +92,7 @@ impl Redirect {
         let mut pieces = self.to.split(':');
         let mut to = pieces.next()?.to_owned();
         for piece in pieces {
-            let substituted = values
-                .iter()
-                .find_map(|(name, value)| Some([value.as_str(), piece.strip_prefix(name)?]));
+            let substituted = values.iter().find_map(|(name, value)| Some([value.as_str(), piece.strip_prefix(name)?]));
             to.extend(substituted.unwrap_or([":", piece]));
             if to.len() > TARGET_MAX_BYTES {
                 return None;
@@ -124,9 +104,7 @@ impl Redirect {
         }
         let path = to.split(['?', '#']).next().unwrap_or_default();
         let parts = path.split('/').filter(|part| !part.is_empty());
-        let is_loop = self.is_redirect()
-            && to.starts_with('/')
-            && parts.eq(names.iter().map(|name| encode(name)));
+        let is_loop = self.is_redirect() && to.starts_with('/') && parts.eq(names.iter().map(|name| encode(name)));
         (!is_loop).then_some(to)
     }
 }
@@ -139,18 +117,13 @@ fn local_path(target: &str) -> Option<&str> {
 
 /// Puts the path at which a site is mounted before a target on that site.
 pub fn with_prefix(prefix: &str, target: &str) -> String {
-    let prefix = local_path(target)
-        .and_then(|_| local_path(prefix))
-        .unwrap_or_default();
+    let prefix = local_path(target).and_then(|_| local_path(prefix)).unwrap_or_default();
     format!("{}{target}", prefix.trim_end_matches('/'))
 }
 
 /// Adds the query of a request to a target that has none.
 pub fn with_query(target: &str, query: Option<&str>) -> String {
-    match (
-        query.filter(|_| !target.contains('?')),
-        target.split_once('#'),
-    ) {
+    match (query.filter(|_| !target.contains('?')), target.split_once('#')) {
         (None, _) => target.to_owned(),
         (Some(query), None) => format!("{target}?{query}"),
         (Some(query), Some((address, fragment))) => format!("{address}?{query}#{fragment}"),
@@ -169,12 +142,7 @@ mod tests {
         assert!(endless.is_endless());
         assert_eq!(endless.target(&names("/help/a")).unwrap(), "/help/v2/a");
         assert_eq!(endless.target(&names("/help/v2/a")), None);
-        for line in [
-            "/a/* /a/index",
-            "/a/* /:splat",
-            "/* https://a.test/:splat",
-            "/* /a/:splat 200",
-        ] {
+        for line in ["/a/* /a/index", "/a/* /:splat", "/* https://a.test/:splat", "/* /a/:splat 200"] {
             assert!(!parse(line).is_endless(), "{line}");
         }
     }

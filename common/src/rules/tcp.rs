@@ -6,15 +6,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The ports that a machine or the platform needs by default: SSH, HTTP, the API, instances, outgoing connections.
-const RESERVED: [RangeInclusive<u16>; 7] = [
-    22..=22,
-    80..=80,
-    443..=443,
-    2222..=2222,
-    4250..=4259,
-    20_000..=23_999,
-    32_768..=u16::MAX,
-];
+const RESERVED: [RangeInclusive<u16>; 7] =
+    [22..=22, 80..=80, 443..=443, 2222..=2222, 4250..=4259, 20_000..=23_999, 32_768..=u16::MAX];
 
 /// The first bytes of a connection for another port in an instance's own network. The port follows in two bytes. No
 /// HTTP request can begin with them.
@@ -45,13 +38,8 @@ impl TcpService {
         let text = text.to_ascii_lowercase();
         let mut parts = text.split('/').map(str::trim);
         let ports = parts.next().unwrap_or_default();
-        let number = |text: &str| {
-            text.trim()
-                .parse()
-                .ok()
-                .filter(|port| *port > 0)
-                .ok_or("a port is a number from 1 to 65535")
-        };
+        let number =
+            |text: &str| text.trim().parse().ok().filter(|port| *port > 0).ok_or("a port is a number from 1 to 65535");
         let (port, to) = match ports.split_once(':') {
             Some((port, to)) => (number(port)?, Some(number(to)?)),
             None => (number(ports)?, None),
@@ -60,18 +48,10 @@ impl TcpService {
             return Err(format!("the machines need port {port} themselves"));
         }
         let options: Vec<&str> = parts.collect();
-        if !options
-            .iter()
-            .all(|option| ["tcp", "tls", "proxy"].contains(option))
-        {
+        if !options.iter().all(|option| ["tcp", "tls", "proxy"].contains(option)) {
             return Err("only `/tls` and `/proxy` can follow the port".to_owned());
         }
-        Ok(Self {
-            port,
-            to,
-            tls: options.contains(&"tls"),
-            proxy: options.contains(&"proxy"),
-        })
+        Ok(Self { port, to, tls: options.contains(&"tls"), proxy: options.contains(&"proxy") })
     }
 }
 

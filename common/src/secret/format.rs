@@ -32,16 +32,13 @@ pub enum SecretFormat {
 
 impl SecretFormat {
     /// The formats, for messages.
-    pub const EXPECTED: &str =
-        "alphanumeric:N, letters:N, hex:N, base64:N or uuid, with N up to 1024";
+    pub const EXPECTED: &str = "alphanumeric:N, letters:N, hex:N, base64:N or uuid, with N up to 1024";
 
     /// A secret in this format. `random` returns a number below its argument, or none if it fails.
     pub fn generate(self, mut random: impl FnMut(usize) -> Option<usize>) -> Option<String> {
         let mut text = |alphabet: &[u8], length: usize| {
             let characters = (0..length).map(|_| alphabet.get(random(alphabet.len())?));
-            characters
-                .map(|byte| byte.copied().map(char::from))
-                .collect::<Option<String>>()
+            characters.map(|byte| byte.copied().map(char::from)).collect::<Option<String>>()
         };
         match self {
             Self::Alphanumeric(length) => text(BASE64.get(..62)?, length),

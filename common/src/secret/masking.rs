@@ -19,15 +19,7 @@ const NAMED_MIN_BYTES: usize = 4;
 /// The shortest text that is masked because of its appearance. Shorter ones occur in many ordinary words.
 const UNNAMED_MIN_BYTES: usize = 6;
 /// Parts of names that indicate a secret.
-const SECRET_MARKERS: [&str; 7] = [
-    "PASSWORD",
-    "PASSWD",
-    "PASSPHRASE",
-    "SECRET",
-    "TOKEN",
-    "CREDENTIAL",
-    "APIKEY",
-];
+const SECRET_MARKERS: [&str; 7] = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET", "TOKEN", "CREDENTIAL", "APIKEY"];
 /// Whole words that indicate a secret: `PASS`, but not `PASSENGER`.
 const SECRET_WORDS: [&str; 8] = ["DSN", "KEY", "KEYS", "PASS", "PIN", "PW", "PWD", "SALT"];
 /// Endings of names that are about a secret, but do not contain one: `PASSWORD_RESET_TIMEOUT`, `API_KEY_HEADER`.
@@ -52,10 +44,8 @@ const METADATA_SUFFIXES: [&str; 18] = [
     "TTL",
 ];
 /// Common passwords that occur in most logs, and that attackers would try first. Masking them protects nothing.
-const PLACEHOLDERS: [&str; 11] = [
-    "admin", "changeme", "default", "false", "none", "null", "password", "root", "secret", "test",
-    "true",
-];
+const PLACEHOLDERS: [&str; 11] =
+    ["admin", "changeme", "default", "false", "none", "null", "password", "root", "secret", "test", "true"];
 /// Separators between ordinary words.
 const SEPARATORS: &str = " \t.,:;/\\_-@=+&?~|*()[]<>'\"";
 /// The longest ordinary word: `Geschäftsbedingungen` has 20 letters, and random keys have more.
@@ -66,15 +56,11 @@ const NUMBER_MAX_DIGITS: usize = 13;
 /// True for the name of a secret, such as `DB_PASSWORD` or `apiKey`.
 pub fn is_secret_name(name: &str) -> bool {
     let words = split_words(name);
-    let is_metadata = words
-        .last()
-        .is_some_and(|last| METADATA_SUFFIXES.contains(&last.as_str()));
+    let is_metadata = words.last().is_some_and(|last| METADATA_SUFFIXES.contains(&last.as_str()));
     let joined = words.concat();
     !is_metadata
         && (SECRET_MARKERS.iter().any(|part| joined.contains(part))
-            || words
-                .iter()
-                .any(|word| SECRET_WORDS.contains(&word.as_str())))
+            || words.iter().any(|word| SECRET_WORDS.contains(&word.as_str())))
 }
 
 /// The texts of a secret variable that must not appear in logs: its lines, and any passwords in them.
@@ -142,8 +128,7 @@ fn add_value(name: &str, value: &str, texts: &mut BTreeSet<String>) {
         });
         let passwords = in_url.into_iter().chain(in_pairs);
         texts.extend(passwords.filter(|one| is_worth_masking(one)));
-        let is_location =
-            text.contains("://") || text.starts_with('/') && text.rfind('/') > Some(0);
+        let is_location = text.contains("://") || text.starts_with('/') && text.rfind('/') > Some(0);
         let is_masked = match is_named && !is_location {
             true => is_worth_masking(text),
             false => text.len() >= UNNAMED_MIN_BYTES && !is_ordinary(text),
@@ -184,8 +169,7 @@ fn is_ordinary(text: &str) -> bool {
 }
 
 fn has_ordinary_words(text: &str) -> bool {
-    text.split(|letter| SEPARATORS.contains(letter))
-        .all(is_word)
+    text.split(|letter| SEPARATORS.contains(letter)).all(is_word)
 }
 
 /// True for `db-7f3a9c21.example.com:5432`: hostnames are not secret, even if they look random.
@@ -193,8 +177,7 @@ fn is_host(text: &str) -> bool {
     let (host, port) = text.split_once(':').unwrap_or((text, ""));
     let is_label = |label: &str| {
         let mut letters = label.chars();
-        !label.is_empty()
-            && letters.all(|one| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '-')
+        !label.is_empty() && letters.all(|one| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '-')
     };
     let top = host.rsplit_once('.').map_or("", |(_, top)| top);
     top.len() > 1
@@ -213,9 +196,7 @@ fn is_word(word: &str) -> bool {
     let count = letters.chars().count();
     let pairs = letters.chars().zip(letters.chars().skip(1));
     let case_changes = pairs.filter(|(one, next)| one.is_lowercase() && next.is_uppercase());
-    let is_name = letters.chars().all(char::is_alphabetic)
-        && count <= WORD_MAX_LETTERS
-        && case_changes.count() <= 2;
+    let is_name = letters.chars().all(char::is_alphabetic) && count <= WORD_MAX_LETTERS && case_changes.count() <= 2;
     match (before, suffix_length) {
         (digits, _) if count == 0 => digits <= NUMBER_MAX_DIGITS,
         (0, 0..=2) => is_name,
@@ -314,7 +295,8 @@ mod tests {
         let lines = key.replace("\\n", "\n");
         assert_eq!(masked("PEM", &lines), ["MIIEvQIBADAN4711bgkq"]);
 
-        let services = r#"{"db":{"host":"db1","password":"wxyz1234","name":"a1b2c3d4e5","url":"mysql://a:b0b0b@db1/a"}}"#;
+        let services =
+            r#"{"db":{"host":"db1","password":"wxyz1234","name":"a1b2c3d4e5","url":"mysql://a:b0b0b@db1/a"}}"#;
         assert_eq!(masked("PM_SERVICES", services), ["b0b0b", "wxyz1234"]);
         let keys = r#"{"type":"service account","stripe":"x7Gk2pQm9Zr4"}"#;
         assert_eq!(masked("SECRETS", keys), ["x7Gk2pQm9Zr4"]);

@@ -83,10 +83,7 @@ impl Moment {
         only: Option<ApplicationId>,
     ) -> Result<Self, DecodeError> {
         let (names, machine) = read_header(bytes)?;
-        let mut moment = Self {
-            machine,
-            amounts: BTreeMap::new(),
-        };
+        let mut moment = Self { machine, amounts: BTreeMap::new() };
         let mut application = 0_u64;
         for _ in 0..read(bytes)? {
             let flags = read(bytes)?;
@@ -105,12 +102,7 @@ impl Moment {
             let amount = read_metrics(bytes, flags)?;
             let application = ApplicationId(application);
             if only.is_none_or(|only| only == application) {
-                let subject = Subject {
-                    application,
-                    instance_type: name.cloned(),
-                    version,
-                    instance,
-                };
+                let subject = Subject { application, instance_type: name.cloned(), version, instance };
                 moment.add(subject.within(series), amount);
             }
         }
@@ -123,10 +115,7 @@ impl Moment {
     /// If there is no moment.
     pub fn read_machine(mut bytes: &[u8]) -> Result<Self, DecodeError> {
         let (_, machine) = read_header(&mut bytes)?;
-        Ok(Self {
-            machine,
-            amounts: BTreeMap::new(),
-        })
+        Ok(Self { machine, amounts: BTreeMap::new() })
     }
 }
 
@@ -151,12 +140,7 @@ fn read_header(bytes: &mut &[u8]) -> Result<(Vec<InstanceTypeName>, Option<Machi
     Ok((names, machine))
 }
 
-fn write_metrics(
-    bytes: &mut Vec<u8>,
-    distance: u64,
-    names: [(u64, Option<u64>); 3],
-    of: &PeriodMetrics,
-) {
+fn write_metrics(bytes: &mut Vec<u8>, distance: u64, names: [(u64, Option<u64>); 3], of: &PeriodMetrics) {
     let counts = of.latency.counts();
     let mut flags = 0;
     for (flag, name) in names {
@@ -313,25 +297,11 @@ mod tests {
             memory: 100 << 20,
             cpu_ms: 450,
         };
-        let idle = PeriodMetrics {
-            memory: 20 << 20,
-            ..PeriodMetrics::default()
-        };
-        let machine = Machine {
-            known: Span(1000),
-            cpu_ms: 1500,
-            memory: 3 << 30,
-            disk_free: 1 << 40,
-        };
-        let amounts = [
-            (subject(7, Some(70)), busy.clone()),
-            (subject(7, None), busy),
-            (subject(90_000, Some(71)), idle),
-        ];
-        Moment {
-            machine: Some(machine),
-            amounts: amounts.into(),
-        }
+        let idle = PeriodMetrics { memory: 20 << 20, ..PeriodMetrics::default() };
+        let machine = Machine { known: Span(1000), cpu_ms: 1500, memory: 3 << 30, disk_free: 1 << 40 };
+        let amounts =
+            [(subject(7, Some(70)), busy.clone()), (subject(7, None), busy), (subject(90_000, Some(71)), idle)];
+        Moment { machine: Some(machine), amounts: amounts.into() }
     }
 
     #[test]
@@ -366,12 +336,7 @@ mod tests {
         moment().write(&mut bytes);
 
         while bytes.pop().is_some() {
-            assert_eq!(
-                Moment::read(&mut &*bytes),
-                Err(DecodeError),
-                "{}",
-                bytes.len()
-            );
+            assert_eq!(Moment::read(&mut &*bytes), Err(DecodeError), "{}", bytes.len());
         }
     }
 

@@ -31,12 +31,9 @@ fn lower_bound(bucket: usize) -> u64 {
         return 0;
     };
     let parts = 1_usize << PARTS_POWER;
-    let power = u32::try_from(index >> PARTS_POWER)
-        .unwrap_or(u32::MAX)
-        .saturating_add(FIRST_POWER);
+    let power = u32::try_from(index >> PARTS_POWER).unwrap_or(u32::MAX).saturating_add(FIRST_POWER);
     let part = u64::try_from((index & parts.saturating_sub(1)).saturating_add(parts)).unwrap_or(0);
-    part.checked_shl(power.saturating_sub(PARTS_POWER))
-        .unwrap_or(u64::MAX)
+    part.checked_shl(power.saturating_sub(PARTS_POWER)).unwrap_or(u64::MAX)
 }
 
 /// The number of requests by latency.
@@ -130,10 +127,7 @@ mod tests {
 
         for (percent, exact) in [(50, 500_000_u64), (95, 950_000), (99, 990_000)] {
             let found = latency.percentile(percent).unwrap();
-            assert!(
-                found.abs_diff(exact) < exact / 10,
-                "{percent}: {found} is not {exact}"
-            );
+            assert!(found.abs_diff(exact) < exact / 10, "{percent}: {found} is not {exact}");
         }
         assert_eq!(Latency::default().percentile(50), None);
         assert_eq!(of([u64::MAX]).percentile(99), Some(1 << LAST_POWER));

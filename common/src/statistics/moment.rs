@@ -23,12 +23,7 @@ pub struct Subject {
 impl Subject {
     /// An application as a whole.
     pub fn of(application: ApplicationId) -> Self {
-        Self {
-            application,
-            instance_type: None,
-            version: None,
-            instance: None,
-        }
+        Self { application, instance_type: None, version: None, instance: None }
     }
 
     /// The key for metrics with reduced detail.
@@ -37,14 +32,8 @@ impl Subject {
         let total = Self::of(self.application);
         match series {
             SeriesGrouping::Application => total,
-            SeriesGrouping::InstanceType => Self {
-                instance_type: self.instance_type,
-                ..total
-            },
-            SeriesGrouping::Version => Self {
-                version: self.version,
-                ..total
-            },
+            SeriesGrouping::InstanceType => Self { instance_type: self.instance_type, ..total },
+            SeriesGrouping::Version => Self { version: self.version, ..total },
             SeriesGrouping::Instance => self,
         }
     }

@@ -53,26 +53,18 @@ impl Window {
         let interval = step.checked_div(MINUTE).unwrap_or(1).clamp(1, MINUTE);
         let until = now.0.checked_div(1000).unwrap_or(0).saturating_sub(1);
         let until = until.saturating_sub(until.checked_rem(interval).unwrap_or(0));
-        Self {
-            from: until.saturating_sub(step.saturating_mul(count)),
-            step,
-            count,
-        }
+        Self { from: until.saturating_sub(step.saturating_mul(count)), step, count }
     }
 
     /// The same steps by a clock that is ahead by this many seconds.
     #[must_use]
     pub fn shifted(self, ahead: i64) -> Self {
-        Self {
-            from: self.from.saturating_add_signed(ahead),
-            ..self
-        }
+        Self { from: self.from.saturating_add_signed(ahead), ..self }
     }
 
     /// The end of the last step.
     pub fn until(&self) -> u64 {
-        self.from
-            .saturating_add(self.step.saturating_mul(self.count))
+        self.from.saturating_add(self.step.saturating_mul(self.count))
     }
 
     /// The number of the step that contains a second.
@@ -94,11 +86,7 @@ impl Window {
 
     /// The `last` seconds in steps of `step` seconds, adjusted as in [`of`](Self::of).
     pub fn recent(last: u64, step: u64, now: Timestamp) -> Self {
-        let query = StatisticsQuery {
-            last: Some(last),
-            step: Some(step),
-            ..StatisticsQuery::default()
-        };
+        let query = StatisticsQuery { last: Some(last), step: Some(step), ..StatisticsQuery::default() };
         Self::of(&query, now)
     }
 }
@@ -106,11 +94,7 @@ impl Window {
 impl Question {
     /// The steps of the query.
     pub fn window(&self) -> Window {
-        Window {
-            from: self.from,
-            step: self.step.max(1),
-            count: self.count.min(POINTS_MAX),
-        }
+        Window { from: self.from, step: self.step.max(1), count: self.count.min(POINTS_MAX) }
     }
 }
 
@@ -121,11 +105,7 @@ mod tests {
     const NOW: Timestamp = Timestamp(1_800_000_123_456);
 
     fn of(last: Option<u64>, step: Option<u64>) -> Window {
-        let query = StatisticsQuery {
-            last,
-            step,
-            ..StatisticsQuery::default()
-        };
+        let query = StatisticsQuery { last, step, ..StatisticsQuery::default() };
         Window::of(&query, NOW)
     }
 

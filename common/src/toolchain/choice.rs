@@ -12,74 +12,45 @@ impl Tool {
         let preferred = request.series.as_deref().map(numbers);
         let rank = |version: &&Vec<u32>| {
             let series = self.series(version);
-            let is_long_term = self
-                .support
-                .iter()
-                .any(|(known, ..)| numbers(known) == series);
+            let is_long_term = self.support.iter().any(|(known, ..)| numbers(known) == series);
             // Series after the default are too new to be a safe guess.
             let is_mature = default.as_deref().is_none_or(|default| series <= default);
             let is_preferred = preferred.as_deref() == Some(series);
-            (
-                is_preferred,
-                is_mature,
-                is_long_term && default.is_some(),
-                (*version).clone(),
-            )
+            (is_preferred, is_mature, is_long_term && default.is_some(), (*version).clone())
         };
-        let allowed = available
-            .iter()
-            .filter(|version| self.allows(&request.wanted, version));
-        let best = allowed
-            .max_by_key(rank)
-            .or_else(|| self.nearest(&request.wanted, available));
+        let allowed = available.iter().filter(|version| self.allows(&request.wanted, version));
+        let best = allowed.max_by_key(rank).or_else(|| self.nearest(&request.wanted, available));
         best.map(Vec::as_slice)
     }
 
     fn nearest<'a>(&self, wanted: &str, available: &'a [Vec<u32>]) -> Option<&'a Vec<u32>> {
         let named = first_version(wanted);
         let series = named.get(..self.series_length)?;
-        let same_series = || {
-            available
-                .iter()
-                .filter(|version| version.starts_with(series))
-        };
-        same_series()
-            .filter(|version| **version > named)
-            .min()
-            .or_else(|| same_series().max())
+        let same_series = || available.iter().filter(|version| version.starts_with(series));
+        same_series().filter(|version| **version > named).min().or_else(|| same_series().max())
     }
 
     /// The newest patch release after a version that its request allows.
     pub fn newer(&self, wanted: &str, version: &[u32], available: &[Vec<u32>]) -> Option<String> {
-        let patches = available
-            .iter()
-            .filter(|other| other.starts_with(self.series(version)));
+        let patches = available.iter().filter(|other| other.starts_with(self.series(version)));
         let newest = patches.filter(|other| self.allows(wanted, other)).max()?;
         (newest.as_slice() > version).then(|| dotted(newest))
     }
 
     /// The lines that tell a user about a chosen version: first the choice, then any warnings.
     pub fn explain(&self, wanted: &str, version: &[u32], now: Timestamp) -> Vec<String> {
-        let (chosen, series) = (
-            format!("{} {}", self.title, dotted(version)),
-            dotted(self.series(version)),
-        );
+        let (chosen, series) = (format!("{} {}", self.title, dotted(version)), dotted(self.series(version)));
         let mut lines = vec![if self.allows(wanted, version) {
             format!("using {chosen} for `{wanted}`")
         } else if version > first_version(wanted).as_slice() {
-            format!(
-                "using {chosen}, the nearest newer release, because `{wanted}` is not available"
-            )
+            format!("using {chosen}, the nearest newer release, because `{wanted}` is not available")
         } else {
             format!(
                 "warning: using {chosen}, which is older than `{wanted}`, because no newer release of {series} is available"
             )
         }];
         if self.has_ended(version, now) {
-            lines.push(format!(
-                "warning: {} {series} is past its end of life",
-                self.title
-            ));
+            lines.push(format!("warning: {} {series} is past its end of life", self.title));
         }
         if self.unpatched.contains(&series.as_str()) {
             lines.push(format!(
@@ -127,11 +98,7 @@ mod tests {
             (">=27", Some("27.0.0")),
             ("19", None),
         ] {
-            assert_eq!(
-                choose("node", wanted, NODE).as_deref(),
-                expected,
-                "{wanted}"
-            );
+            assert_eq!(choose("node", wanted, NODE).as_deref(), expected, "{wanted}");
         }
         let python = choose("python", ">=3.9", "3.13.16 3.14.8 3.15.0rc2 3.15.1");
         assert_eq!(python.unwrap(), "3.14.8");
@@ -143,28 +110,13 @@ mod tests {
         let node = Tool::find("node").unwrap();
         for (wanted, expected, line) in [
             ("22.11.0", "22.11.0", "using Node.js 22.11.0 for `22.11.0`"),
-            (
-                "v22.3.0",
-                "22.11.0",
-                "using Node.js 22.11.0, the nearest newer",
-            ),
-            (
-                "~22.12.0",
-                "22.22.3",
-                "using Node.js 22.22.3, the nearest newer",
-            ),
-            (
-                "22.30.1",
-                "22.22.3",
-                "warning: using Node.js 22.22.3, which is older",
-            ),
+            ("v22.3.0", "22.11.0", "using Node.js 22.11.0, the nearest newer"),
+            ("~22.12.0", "22.22.3", "using Node.js 22.22.3, the nearest newer"),
+            ("22.30.1", "22.22.3", "warning: using Node.js 22.22.3, which is older"),
         ] {
             assert_eq!(choose("node", wanted, NODE).unwrap(), expected, "{wanted}");
             let lines = node.explain(wanted, &numbers(expected), today());
-            assert!(
-                matches!(&lines[..], [only] if only.starts_with(line)),
-                "{lines:?}"
-            );
+            assert!(matches!(&lines[..], [only] if only.starts_with(line)), "{lines:?}");
         }
     }
 
@@ -172,45 +124,24 @@ mod tests {
     fn update_stays_in_its_series_and_within_the_request() {
         let (node, available) = (Tool::find("node").unwrap(), NODE.split(' ').map(numbers));
         let available: Vec<Vec<u32>> = available.collect();
-        let request = ToolSpec {
-            series: Some("22".to_owned()),
-            ..ToolSpec::new("node", "latest")
-        };
+        let request = ToolSpec { series: Some("22".to_owned()), ..ToolSpec::new("node", "latest") };
 
         assert_eq!(node.choose(&request, &available).unwrap(), [22, 22, 3]);
-        let after_default = ToolSpec {
-            series: Some("26".to_owned()),
-            ..request
-        };
-        assert_eq!(
-            node.choose(&after_default, &available).unwrap(),
-            [26, 10, 0]
-        );
-        assert_eq!(
-            node.newer("latest", &[22, 11, 0], &available).unwrap(),
-            "22.22.3"
-        );
+        let after_default = ToolSpec { series: Some("26".to_owned()), ..request };
+        assert_eq!(node.choose(&after_default, &available).unwrap(), [26, 10, 0]);
+        assert_eq!(node.newer("latest", &[22, 11, 0], &available).unwrap(), "22.22.3");
         assert_eq!(node.newer("22.11.0", &[22, 11, 0], &available), None);
     }
 
     #[test]
     fn ended_and_unpatched_series_get_a_warning() {
-        let has_ended = |name, version| {
-            Tool::find(name)
-                .unwrap()
-                .has_ended(&numbers(version), today())
-        };
-        let ended = ["18.20.5", "20.20.2", "22.1.0", "25.8.2", "26.1.0", "28.0.0"]
-            .map(|version| has_ended("node", version));
-        let ruby = Tool::find("ruby")
-            .unwrap()
-            .explain("3.3", &[3, 3, 6], today());
+        let has_ended = |name, version| Tool::find(name).unwrap().has_ended(&numbers(version), today());
+        let ended =
+            ["18.20.5", "20.20.2", "22.1.0", "25.8.2", "26.1.0", "28.0.0"].map(|version| has_ended("node", version));
+        let ruby = Tool::find("ruby").unwrap().explain("3.3", &[3, 3, 6], today());
 
         assert_eq!(ended, [true, true, false, true, false, false]);
         assert!(!has_ended("rust", "1.60.0"));
-        assert!(
-            ruby.concat().contains("Ruby 3.3 lack security fixes"),
-            "{ruby:?}"
-        );
+        assert!(ruby.concat().contains("Ruby 3.3 lack security fixes"), "{ruby:?}");
     }
 }

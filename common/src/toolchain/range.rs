@@ -1,9 +1,7 @@
 //! Ranges of versions, as npm, Composer, pip, Poetry and Bundler write them.
 
 /// The operators, each before those that it begins with.
-const OPERATORS: [&str; 12] = [
-    "===", "==", "!=", ">=", "<=", "~>", "~=", ">", "<", "=", "^", "~",
-];
+const OPERATORS: [&str; 12] = ["===", "==", "!=", ">=", "<=", "~>", "~=", ">", "<", "=", "^", "~"];
 
 /// The numbers of a version, up to the first wildcard: `20.x` is `[20]`.
 pub fn numbers(text: &str) -> Vec<u32> {
@@ -49,36 +47,20 @@ pub fn allows(range: &str, tilde: Tilde, version: &[u32]) -> bool {
             None => alternative.to_owned(),
         };
         let mut operator = "";
-        let mut terms = text
-            .split([' ', ',', '"', '\''])
-            .filter(|word| !word.is_empty());
+        let mut terms = text.split([' ', ',', '"', '\'']).filter(|word| !word.is_empty());
         terms.all(|word| {
-            let explicit = OPERATORS
-                .iter()
-                .find(|operator| word.starts_with(**operator));
+            let explicit = OPERATORS.iter().find(|operator| word.starts_with(**operator));
             operator = explicit.copied().unwrap_or(operator);
             let bound = word.strip_prefix(operator).unwrap_or(word);
             // An operator may stand apart from its version.
-            bound.is_empty()
-                || satisfies(
-                    std::mem::take(&mut operator),
-                    &numbers(bound),
-                    version,
-                    tilde,
-                )
+            bound.is_empty() || satisfies(std::mem::take(&mut operator), &numbers(bound), version, tilde)
         })
     })
 }
 
 fn satisfies(operator: &str, bound: &[u32], version: &[u32], tilde: Tilde) -> bool {
     let order = version.iter().take(bound.len()).cmp(bound);
-    let shares_prefix = |count: usize| {
-        version
-            .iter()
-            .zip(bound)
-            .take(count)
-            .all(|(one, other)| one == other)
-    };
+    let shares_prefix = |count: usize| version.iter().zip(bound).take(count).all(|(one, other)| one == other);
     match (operator, tilde) {
         (">=", _) => order.is_ge(),
         // For pip, 3.8.1 is greater than 3.8. Refusing too little does less harm than refusing too much.
@@ -88,9 +70,7 @@ fn satisfies(operator: &str, bound: &[u32], version: &[u32], tilde: Tilde) -> bo
         ("!=", _) => order.is_ne(),
         ("^", _) => order.is_ge() && shares_prefix(1),
         ("~", Tilde::SameMinor) => order.is_ge() && shares_prefix(2),
-        ("~" | "~>" | "~=", _) => {
-            order.is_ge() && shares_prefix(bound.len().saturating_sub(1).max(1))
-        }
+        ("~" | "~>" | "~=", _) => order.is_ge() && shares_prefix(bound.len().saturating_sub(1).max(1)),
         _ => order.is_eq(),
     }
 }

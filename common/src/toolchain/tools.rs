@@ -19,8 +19,8 @@ const POSTGRES_SERVER: &str = "paasmaker.server.postgres";
 
 /// The extensions of PHP that its toolchain has, as Debian names their packages.
 const PHP_PACKAGES: &[&str] = &[
-    "bcmath", "bz2", "curl", "gd", "gmp", "intl", "ldap", "mbstring", "mysql", "opcache", "pgsql",
-    "readline", "redis", "soap", "sqlite3", "xml", "zip",
+    "bcmath", "bz2", "curl", "gd", "gmp", "intl", "ldap", "mbstring", "mysql", "opcache", "pgsql", "readline", "redis",
+    "soap", "sqlite3", "xml", "zip",
 ];
 
 /// The place that a tool is fetched from.
@@ -82,10 +82,7 @@ const fn conda(name: &'static str, title: &'static str, packages: &'static [&'st
 }
 
 const fn npm(name: &'static str, title: &'static str, packages: &'static [&'static str]) -> Tool {
-    Tool {
-        origin: Origin::Npm,
-        ..conda(name, title, packages)
-    }
+    Tool { origin: Origin::Npm, ..conda(name, title, packages) }
 }
 
 #[rustfmt::skip]
@@ -96,10 +93,7 @@ const fn postgres(name: &'static str, title: &'static str, packages: &'static [&
 }
 
 /// The builder of Dockerfiles, which no manifest asks for. Its script in `heart::toolchains` names its packages.
-pub static BUILDKIT: Tool = Tool {
-    origin: Origin::Debian,
-    ..conda("buildkit", "BuildKit", &[])
-};
+pub static BUILDKIT: Tool = Tool { origin: Origin::Debian, ..conda("buildkit", "BuildKit", &[]) };
 
 /// All tools, in the order in which they are fetched: npm needs Node.js. Later ones come first in the `PATH`.
 #[rustfmt::skip]
@@ -177,27 +171,17 @@ impl Tool {
 
     /// True if a version is within a range, as the tool's own package manager reads it.
     pub fn allows(&self, wanted: &str, version: &[u32]) -> bool {
-        let tilde = if self.name == "php" {
-            Tilde::LastMayGrow
-        } else {
-            Tilde::SameMinor
-        };
+        let tilde = if self.name == "php" { Tilde::LastMayGrow } else { Tilde::SameMinor };
         range::allows(wanted, tilde, version)
     }
 
     /// True if a version no longer gets fixes. Series that are newer than the table count as supported.
     pub fn has_ended(&self, version: &[u32], now: Timestamp) -> bool {
         let series = self.series(version);
-        let mut later = self
-            .support
-            .iter()
-            .filter(|(known, ..)| range::numbers(known).as_slice() >= series);
+        let mut later = self.support.iter().filter(|(known, ..)| range::numbers(known).as_slice() >= series);
         later.next().is_some_and(|(known, year, month)| {
-            let end = date(*year, *month, 1)
-                .last_of_month()
-                .to_zoned(TimeZone::UTC);
-            let has_passed = end
-                .is_ok_and(|end| i128::from(end.timestamp().as_millisecond()) < i128::from(now.0));
+            let end = date(*year, *month, 1).last_of_month().to_zoned(TimeZone::UTC);
+            let has_passed = end.is_ok_and(|end| i128::from(end.timestamp().as_millisecond()) < i128::from(now.0));
             range::numbers(known) != series || has_passed
         })
     }

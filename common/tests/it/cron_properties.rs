@@ -20,19 +20,17 @@ fn time() -> impl Strategy<Value = Timestamp> {
 
 /// Around a clock change of a zone, where there is one within the years.
 fn zone_and_time() -> impl Strategy<Value = (Zone, Timestamp)> {
-    (zone(), time(), -7_200_000..7_200_000_i64, any::<bool>()).prop_map(
-        |(zone, time, away, near)| {
-            let change = time_zone(&zone)
-                .following(instant(time))
-                .next()
-                .map(|change| change.timestamp().as_millisecond().saturating_add(away))
-                .and_then(|near_change| u64::try_from(near_change).ok());
-            match change {
-                Some(change) if near => (zone, Timestamp(change)),
-                Some(_) | None => (zone, time),
-            }
-        },
-    )
+    (zone(), time(), -7_200_000..7_200_000_i64, any::<bool>()).prop_map(|(zone, time, away, near)| {
+        let change = time_zone(&zone)
+            .following(instant(time))
+            .next()
+            .map(|change| change.timestamp().as_millisecond().saturating_add(away))
+            .and_then(|near_change| u64::try_from(near_change).ok());
+        match change {
+            Some(change) if near => (zone, Timestamp(change)),
+            Some(_) | None => (zone, time),
+        }
+    })
 }
 
 fn time_zone(zone: &Zone) -> TimeZone {
@@ -46,9 +44,7 @@ fn instant(time: Timestamp) -> jiff::Timestamp {
 /// What the clock shows, in whole minutes, and one millisecond before.
 fn shown(zone: &TimeZone, time: Timestamp) -> (jiff::civil::DateTime, jiff::civil::DateTime) {
     let now = instant(time);
-    let before = now
-        .checked_sub(jiff::SignedDuration::from_millis(1))
-        .unwrap();
+    let before = now.checked_sub(jiff::SignedDuration::from_millis(1)).unwrap();
     (zone.to_datetime(now), zone.to_datetime(before))
 }
 
@@ -61,20 +57,14 @@ fn is_due(times: &Times, zone: &TimeZone, slot: Timestamp) -> bool {
     }
     let mut skipped = before;
     loop {
-        skipped = skipped
-            .checked_add(jiff::SignedDuration::from_millis(1))
-            .unwrap()
-            .round(jiff::Unit::Minute)
-            .unwrap();
+        skipped = skipped.checked_add(jiff::SignedDuration::from_millis(1)).unwrap().round(jiff::Unit::Minute).unwrap();
         if skipped >= now {
             return false;
         }
         if times.matches(skipped) {
             return true;
         }
-        skipped = skipped
-            .checked_add(jiff::SignedDuration::from_secs(59))
-            .unwrap();
+        skipped = skipped.checked_add(jiff::SignedDuration::from_secs(59)).unwrap();
     }
 }
 

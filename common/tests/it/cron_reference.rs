@@ -4,10 +4,7 @@
 //! time zones, which it takes from Python's `zoneinfo` and the system's `tzdata`. The years lie in
 //! the past, so that all versions of the database agree on them.
 
-#![expect(
-    clippy::disallowed_types,
-    reason = "the reference is another program, which this test starts"
-)]
+#![expect(clippy::disallowed_types, reason = "the reference is another program, which this test starts")]
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -24,13 +21,8 @@ use crate::generators::expression;
 
 /// An hour of daylight saving, at night and with rules of two continents; half an hour of it; none,
 /// 5:45 ahead; and winter time as the exception, in the weeks of Ramadan.
-const ZONES: [&str; 5] = [
-    "Europe/Berlin",
-    "America/New_York",
-    "Australia/Lord_Howe",
-    "Asia/Kathmandu",
-    "Africa/Casablanca",
-];
+const ZONES: [&str; 5] =
+    ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", "Africa/Casablanca"];
 
 /// How many expressions are compared in each zone.
 const EXPRESSIONS: usize = 200;
@@ -47,14 +39,8 @@ const MINUTE_MS: u64 = 60_000;
 fn expressions() -> Vec<String> {
     let mut runner = TestRunner::deterministic();
     let expression = expression();
-    let mut expressions: Vec<String> = [
-        "* * * * *",
-        "30 2 * * *",
-        "0,15,30,45 1-3 * * *",
-        "%90 * * * *",
-    ]
-    .map(str::to_owned)
-    .into();
+    let mut expressions: Vec<String> =
+        ["* * * * *", "30 2 * * *", "0,15,30,45 1-3 * * *", "%90 * * * *"].map(str::to_owned).into();
     while expressions.len() < EXPRESSIONS {
         let text = expression.new_tree(&mut runner).unwrap().current();
         if Schedule::parse(&text).is_ok() {
@@ -66,18 +52,10 @@ fn expressions() -> Vec<String> {
 
 fn run_reference(queries: &str) -> Output {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cron_reference.py");
-    let mut reference = Command::new("python3")
-        .arg(script)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut reference =
+        Command::new("python3").arg(script).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     // It reads all before it answers; one that ends at once says why by its status.
-    let written = reference
-        .stdin
-        .take()
-        .unwrap()
-        .write_all(queries.as_bytes());
+    let written = reference.stdin.take().unwrap().write_all(queries.as_bytes());
     let output = reference.wait_with_output().unwrap();
     assert!(written.is_ok() || !output.status.success(), "{written:?}");
     output
@@ -89,10 +67,8 @@ fn compare(query: &str, schedule: &Schedule, zone: &Zone, window: &str) -> usize
     let mut part = || parts.next().unwrap();
     let from: u64 = part().parse().unwrap();
     let to: u64 = part().parse().unwrap();
-    let expected: Vec<Timestamp> = part()
-        .split_ascii_whitespace()
-        .map(|minute| Timestamp(minute.parse::<u64>().unwrap() * MINUTE_MS))
-        .collect();
+    let expected: Vec<Timestamp> =
+        part().split_ascii_whitespace().map(|minute| Timestamp(minute.parse::<u64>().unwrap() * MINUTE_MS)).collect();
     let end = Timestamp(to * MINUTE_MS);
 
     let mut after = Timestamp(from * MINUTE_MS);

@@ -25,10 +25,9 @@ fn slots(expression: &str, zone_name: &str, from: &str, to: &str) -> Vec<String>
     let zone = zone(zone_name);
     let schedule = Schedule::parse(expression).expect(expression);
     let end = before(to, &zone);
-    std::iter::successors(
-        schedule.next_after(before(from, &zone), &zone),
-        |previous| schedule.next_after(*previous, &zone),
-    )
+    std::iter::successors(schedule.next_after(before(from, &zone), &zone), |previous| {
+        schedule.next_after(*previous, &zone)
+    })
     .take_while(|slot| *slot <= end)
     .map(|slot| zone.rfc3339(slot))
     .collect()
@@ -42,12 +41,10 @@ fn check(expression: &str, zone: &str, from: &str, to: &str, expected: &[&str]) 
 fn next_slots(expression: &str, after: &str, count: usize) -> Vec<String> {
     let schedule = Schedule::parse(expression).expect(expression);
     let utc = Zone::utc();
-    std::iter::successors(schedule.next_after(at(after), &utc), |previous| {
-        schedule.next_after(*previous, &utc)
-    })
-    .take(count)
-    .map(|slot| slot.to_string())
-    .collect()
+    std::iter::successors(schedule.next_after(at(after), &utc), |previous| schedule.next_after(*previous, &utc))
+        .take(count)
+        .map(|slot| slot.to_string())
+        .collect()
 }
 
 #[test]
@@ -57,11 +54,7 @@ fn time_that_is_skipped_is_due_once_at_the_end_of_the_gap() {
         "Europe/Berlin",
         "2026-03-28T00:00",
         "2026-03-31T00:00",
-        &[
-            "2026-03-28T02:30:00+01:00",
-            "2026-03-29T03:00:00+02:00",
-            "2026-03-30T02:30:00+02:00",
-        ],
+        &["2026-03-28T02:30:00+01:00", "2026-03-29T03:00:00+02:00", "2026-03-30T02:30:00+02:00"],
     );
     check(
         "10,20,30 2 * * *",
@@ -76,11 +69,7 @@ fn time_that_is_skipped_is_due_once_at_the_end_of_the_gap() {
         "Europe/Berlin",
         "2026-03-29T00:00",
         "2026-03-30T00:00",
-        &[
-            "2026-03-29T03:00:00+02:00",
-            "2026-03-29T03:20:00+02:00",
-            "2026-03-29T03:40:00+02:00",
-        ],
+        &["2026-03-29T03:00:00+02:00", "2026-03-29T03:20:00+02:00", "2026-03-29T03:40:00+02:00"],
     );
 }
 
@@ -91,11 +80,7 @@ fn time_that_is_repeated_is_due_at_its_first_occurrence() {
         "Europe/Berlin",
         "2026-10-24T00:00",
         "2026-10-27T00:00",
-        &[
-            "2026-10-24T02:30:00+02:00",
-            "2026-10-25T02:30:00+02:00",
-            "2026-10-26T02:30:00+01:00",
-        ],
+        &["2026-10-24T02:30:00+02:00", "2026-10-25T02:30:00+02:00", "2026-10-26T02:30:00+01:00"],
     );
     // The hour that is repeated is over once it was.
     check(
@@ -126,11 +111,7 @@ fn search_that_begins_in_a_repeated_hour_finds_what_follows_it() {
         ("2026-10-25T02:00:00Z", "2026-10-25T02:01:00Z"),
         ("2026-10-25T00:58:59.999Z", "2026-10-25T00:59:00Z"),
     ] {
-        assert_eq!(
-            schedule.next_after(at(after), &berlin),
-            Some(at(expected)),
-            "{after}"
-        );
+        assert_eq!(schedule.next_after(at(after), &berlin), Some(at(expected)), "{after}");
     }
 }
 
@@ -182,19 +163,10 @@ fn days_with_clock_changes_have_the_expected_number_of_slots() {
             ("Europe/Berlin", "2026-06-01", "2026-03-29", "2026-10-25"),
             ("America/New_York", "2026-06-01", "2026-03-08", "2026-11-01"),
         ] {
-            for (day, expected) in [
-                (usual_day, usual),
-                (forward_day, forward),
-                (back_day, backward),
-            ] {
+            for (day, expected) in [(usual_day, usual), (forward_day, forward), (back_day, backward)] {
                 let date: jiff::civil::Date = day.parse().unwrap();
                 let tomorrow = date.tomorrow().unwrap().to_string();
-                let found = slots(
-                    expression,
-                    zone,
-                    &format!("{day}T00:00"),
-                    &format!("{tomorrow}T00:00"),
-                );
+                let found = slots(expression, zone, &format!("{day}T00:00"), &format!("{tomorrow}T00:00"));
                 // A period may begin a minute earlier or later in a day.
                 let tolerated = usize::from(expression.starts_with('%'));
                 assert!(
@@ -214,11 +186,7 @@ fn day_that_a_zone_skips_is_due_once_when_it_is_over() {
         "Pacific/Apia",
         "2011-12-29T00:00",
         "2012-01-01T00:00",
-        &[
-            "2011-12-29T08:00:00-10:00",
-            "2011-12-31T00:00:00+14:00",
-            "2011-12-31T08:00:00+14:00",
-        ],
+        &["2011-12-29T08:00:00-10:00", "2011-12-31T00:00:00+14:00", "2011-12-31T08:00:00+14:00"],
     );
 }
 
@@ -229,11 +197,7 @@ fn gap_may_end_between_two_minutes() {
         "Africa/Monrovia",
         "1972-01-06T00:00",
         "1972-01-09T00:00",
-        &[
-            "1972-01-06T00:30:00-00:44:30",
-            "1972-01-07T00:44:30+00:00",
-            "1972-01-08T00:30:00+00:00",
-        ],
+        &["1972-01-06T00:30:00-00:44:30", "1972-01-07T00:44:30+00:00", "1972-01-08T00:30:00+00:00"],
     );
 }
 
@@ -241,16 +205,9 @@ fn gap_may_end_between_two_minutes() {
 fn leap_days_follow_the_calendar() {
     assert_eq!(
         next_slots("0 0 29 2 *", "2023-01-01T00:00:00Z", 3),
-        [
-            "2024-02-29T00:00:00Z",
-            "2028-02-29T00:00:00Z",
-            "2032-02-29T00:00:00Z"
-        ]
+        ["2024-02-29T00:00:00Z", "2028-02-29T00:00:00Z", "2032-02-29T00:00:00Z"]
     );
-    assert_eq!(
-        next_slots("0 0 29 2 *", "2096-03-01T00:00:00Z", 1),
-        ["2104-02-29T00:00:00Z"]
-    );
+    assert_eq!(next_slots("0 0 29 2 *", "2096-03-01T00:00:00Z", 1), ["2104-02-29T00:00:00Z"]);
     // A fifth Monday needs a leap year that begins its February with one.
     assert_eq!(
         next_slots("0 0 * 2 MON#5", "2077-01-01T00:00:00Z", 2),
@@ -262,38 +219,18 @@ fn leap_days_follow_the_calendar() {
 fn schedules_handle_month_boundaries() {
     assert_eq!(
         next_slots("0 0 31 * *", "2026-01-31T00:00:00Z", 3),
-        [
-            "2026-03-31T00:00:00Z",
-            "2026-05-31T00:00:00Z",
-            "2026-07-31T00:00:00Z"
-        ]
+        ["2026-03-31T00:00:00Z", "2026-05-31T00:00:00Z", "2026-07-31T00:00:00Z"]
     );
     assert_eq!(
         next_slots("0 12 L * *", "2027-12-31T12:00:00Z", 3),
-        [
-            "2028-01-31T12:00:00Z",
-            "2028-02-29T12:00:00Z",
-            "2028-03-31T12:00:00Z"
-        ]
+        ["2028-01-31T12:00:00Z", "2028-02-29T12:00:00Z", "2028-03-31T12:00:00Z"]
     );
     // 2026-01-31 is a Saturday.
-    assert_eq!(
-        next_slots("0 12 LW 1 *", "2026-01-01T00:00:00Z", 1),
-        ["2026-01-30T12:00:00Z"]
-    );
+    assert_eq!(next_slots("0 12 LW 1 *", "2026-01-01T00:00:00Z", 1), ["2026-01-30T12:00:00Z"]);
     // 2026-02-15 is a Sunday; 2026-08-01 is a Saturday, and a month is not left.
-    assert_eq!(
-        next_slots("0 12 15W 2 *", "2026-01-01T00:00:00Z", 1),
-        ["2026-02-16T12:00:00Z"]
-    );
-    assert_eq!(
-        next_slots("0 12 1W 8 *", "2026-01-01T00:00:00Z", 1),
-        ["2026-08-03T12:00:00Z"]
-    );
-    assert_eq!(
-        next_slots("0 12 * * 7L", "2026-01-01T00:00:00Z", 2),
-        ["2026-01-25T12:00:00Z", "2026-02-22T12:00:00Z"]
-    );
+    assert_eq!(next_slots("0 12 15W 2 *", "2026-01-01T00:00:00Z", 1), ["2026-02-16T12:00:00Z"]);
+    assert_eq!(next_slots("0 12 1W 8 *", "2026-01-01T00:00:00Z", 1), ["2026-08-03T12:00:00Z"]);
+    assert_eq!(next_slots("0 12 * * 7L", "2026-01-01T00:00:00Z", 2), ["2026-01-25T12:00:00Z", "2026-02-22T12:00:00Z"]);
 }
 
 #[test]
@@ -302,59 +239,32 @@ fn schedules_handle_year_boundaries() {
         next_slots("59 23 31 12 *", "2026-12-31T23:58:59.999Z", 2),
         ["2026-12-31T23:59:00Z", "2027-12-31T23:59:00Z"]
     );
-    assert_eq!(
-        next_slots("@yearly", "2026-12-31T23:59:59.999Z", 1),
-        ["2027-01-01T00:00:00Z"]
-    );
-    assert_eq!(
-        next_slots("* * * * *", "2026-12-31T23:59:00Z", 1),
-        ["2027-01-01T00:00:00Z"]
-    );
+    assert_eq!(next_slots("@yearly", "2026-12-31T23:59:59.999Z", 1), ["2027-01-01T00:00:00Z"]);
+    assert_eq!(next_slots("* * * * *", "2026-12-31T23:59:00Z", 1), ["2027-01-01T00:00:00Z"]);
 }
 
 #[test]
 fn either_day_field_may_match_when_both_are_restricted() {
     assert_eq!(
         next_slots("0 0 13 * FRI", "2026-02-01T00:00:00Z", 3),
-        [
-            "2026-02-06T00:00:00Z",
-            "2026-02-13T00:00:00Z",
-            "2026-02-20T00:00:00Z"
-        ]
+        ["2026-02-06T00:00:00Z", "2026-02-13T00:00:00Z", "2026-02-20T00:00:00Z"]
     );
 }
 
 #[test]
 fn periods_count_from_1970_in_local_time() {
-    assert_eq!(
-        next_slots("%90 * * * *", "1970-01-01T00:00:00Z", 2),
-        ["1970-01-01T01:30:00Z", "1970-01-01T03:00:00Z"]
-    );
-    assert_eq!(
-        next_slots("0 %36 * * *", "1970-01-01T00:00:00Z", 2),
-        ["1970-01-02T12:00:00Z", "1970-01-04T00:00:00Z"]
-    );
+    assert_eq!(next_slots("%90 * * * *", "1970-01-01T00:00:00Z", 2), ["1970-01-01T01:30:00Z", "1970-01-01T03:00:00Z"]);
+    assert_eq!(next_slots("0 %36 * * *", "1970-01-01T00:00:00Z", 2), ["1970-01-02T12:00:00Z", "1970-01-04T00:00:00Z"]);
     for days in ["0 0 %10 * *", "0 0 * * %10"] {
-        assert_eq!(
-            next_slots(days, "1970-01-01T00:00:00Z", 2),
-            ["1970-01-11T00:00:00Z", "1970-01-21T00:00:00Z"]
-        );
+        assert_eq!(next_slots(days, "1970-01-01T00:00:00Z", 2), ["1970-01-11T00:00:00Z", "1970-01-21T00:00:00Z"]);
     }
     assert_eq!(
         next_slots("0 0 1 %5 *", "1970-01-01T00:00:00Z", 3),
-        [
-            "1970-06-01T00:00:00Z",
-            "1970-11-01T00:00:00Z",
-            "1971-04-01T00:00:00Z"
-        ]
+        ["1970-06-01T00:00:00Z", "1970-11-01T00:00:00Z", "1971-04-01T00:00:00Z"]
     );
     assert_eq!(
         next_slots("0 0 %10 * THU", "1970-01-01T00:00:00Z", 3),
-        [
-            "1970-01-08T00:00:00Z",
-            "1970-01-11T00:00:00Z",
-            "1970-01-15T00:00:00Z"
-        ]
+        ["1970-01-08T00:00:00Z", "1970-01-11T00:00:00Z", "1970-01-15T00:00:00Z"]
     );
     check(
         "0 0 %2 * *",
@@ -372,10 +282,7 @@ fn distant_slot_is_found_without_iterating() {
         ["2026-02-01T21:45:00Z", "2026-04-12T08:24:00Z"]
     );
     // Every 1439 minutes is a minute earlier each day: it is in the hour for an hour of days.
-    assert_eq!(
-        next_slots("%1439 3 29 2 *", "2026-01-01T00:00:00Z", 1).len(),
-        1
-    );
+    assert_eq!(next_slots("%1439 3 29 2 *", "2026-01-01T00:00:00Z", 1).len(), 1);
 }
 
 #[test]
@@ -394,24 +301,14 @@ fn there_is_no_slot_beyond_the_calendar() {
         assert_eq!(found, 3, "{zone}");
     }
     let centuries = Schedule::parse("%99999999 * * * *").unwrap();
-    assert_eq!(
-        centuries.next_after(at("9960-01-01T00:00:00Z"), &Zone::utc()),
-        None
-    );
+    assert_eq!(centuries.next_after(at("9960-01-01T00:00:00Z"), &Zone::utc()), None);
 }
 
 #[test]
 fn zone_lookup_ignores_case_and_keeps_the_canonical_name() {
     assert_eq!(zone("europe/berlin").as_str(), "Europe/Berlin");
     assert_eq!(zone("utc").as_str(), "UTC");
-    for name in [
-        "",
-        "Paris",
-        "Mars/Olympus",
-        "Etc/Unknown",
-        "+01:00",
-        "EST5EDT,M3.2.0,M11.1.0",
-    ] {
+    for name in ["", "Paris", "Mars/Olympus", "Etc/Unknown", "+01:00", "EST5EDT,M3.2.0,M11.1.0"] {
         assert!(Zone::parse(name).is_err(), "{name}");
     }
 }
@@ -421,10 +318,7 @@ fn schedules_and_zones_are_serialized_as_text() {
     let schedule = Schedule::parse(" @daily ").unwrap();
     let json = serde_json::to_string(&(&schedule, zone("Asia/Kathmandu"))).unwrap();
     assert_eq!(json, r#"["@daily","Asia/Kathmandu"]"#);
-    assert_eq!(
-        serde_json::from_str::<(Schedule, Zone)>(&json).unwrap(),
-        (schedule.clone(), zone("Asia/Kathmandu"))
-    );
+    assert_eq!(serde_json::from_str::<(Schedule, Zone)>(&json).unwrap(), (schedule.clone(), zone("Asia/Kathmandu")));
     assert!(schedule.is_known());
     // So is an expression that only another release accepts.
     for text in ["0 0 30 2 *", "@reboot", "0 0 * * * 2030", ""] {

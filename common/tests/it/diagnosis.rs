@@ -3,15 +3,8 @@
 use common::diagnosis::{Failed, diagnose, fixed_port, page_links, variables_to_set};
 
 fn advice(output: &str, services: &[&str]) -> Option<String> {
-    let services: Vec<String> = services
-        .iter()
-        .map(|one| format!("paasmaker.service.{one}"))
-        .collect();
-    diagnose(&Failed {
-        application: "shop",
-        services: &services,
-        output,
-    })
+    let services: Vec<String> = services.iter().map(|one| format!("paasmaker.service.{one}")).collect();
+    diagnose(&Failed { application: "shop", services: &services, output })
 }
 
 /// C2
@@ -26,64 +19,28 @@ fn users_are_asked_for_missing_variables_but_not_for_the_url_of_a_database() {
 #[test]
 fn each_usual_failure_has_one_step() {
     let cases = [
-        (
-            "    raise KeyError(key) from None\nKeyError: 'STRIPE_KEY'",
-            "`pm env set shop STRIPE_KEY`",
-        ),
-        (
-            "  File \"<frozen os>\", line 679, in __getitem__\nKeyError: 'MAIL_FROM'",
-            "`pm env set shop MAIL_FROM`",
-        ),
-        (
-            "ImproperlyConfigured: Set the SECRET_KEY environment variable",
-            "SECRET_KEY --generate`",
-        ),
+        ("    raise KeyError(key) from None\nKeyError: 'STRIPE_KEY'", "`pm env set shop STRIPE_KEY`"),
+        ("  File \"<frozen os>\", line 679, in __getitem__\nKeyError: 'MAIL_FROM'", "`pm env set shop MAIL_FROM`"),
+        ("ImproperlyConfigured: Set the SECRET_KEY environment variable", "SECRET_KEY --generate`"),
         (
             "2 validation errors for Settings\napi_key\n  Field required\nregion\n  Field required",
             "shop API_KEY REGION`",
         ),
-        (
-            "Error: DATABASE_URL is not set",
-            "`pm service create shop postgres --plugin postgres`",
-        ),
-        (
-            "Error: connect ECONNREFUSED 127.0.0.1:27017",
-            "--plugin mongodb`, and let the application read",
-        ),
-        (
-            "Error: connect ECONNREFUSED 127.0.0.1:5433",
-            "--plugin postgres`",
-        ),
-        (
-            "(2003, \"Can't connect to MySQL server on 'localhost' ([Errno 111]",
-            "--plugin mysql`",
-        ),
-        (
-            "error: relation \"users\" does not exist",
-            "`users` does not exist: add the command",
-        ),
-        (
-            "django.db.utils.OperationalError: no such table: shop_item",
-            "makemigrations",
-        ),
-        (
-            "Invalid HTTP_HOST header: 'shop.example.com'",
-            "ALLOWED_HOSTS = [\"shop.example.com\"]",
-        ),
-        (
-            "Blocked hosts: shop.example.com",
-            "config.hosts << \"shop.example.com\"",
-        ),
+        ("Error: DATABASE_URL is not set", "`pm service create shop postgres --plugin postgres`"),
+        ("Error: connect ECONNREFUSED 127.0.0.1:27017", "--plugin mongodb`, and let the application read"),
+        ("Error: connect ECONNREFUSED 127.0.0.1:5433", "--plugin postgres`"),
+        ("(2003, \"Can't connect to MySQL server on 'localhost' ([Errno 111]", "--plugin mysql`"),
+        ("error: relation \"users\" does not exist", "`users` does not exist: add the command"),
+        ("django.db.utils.OperationalError: no such table: shop_item", "makemigrations"),
+        ("Invalid HTTP_HOST header: 'shop.example.com'", "ALLOWED_HOSTS = [\"shop.example.com\"]"),
+        ("Blocked hosts: shop.example.com", "config.hosts << \"shop.example.com\""),
         ("ModuleNotFoundError: No module named 'distutils'", "3.11"),
         ("Error: Cannot find module 'dotenv'", "--save-prod dotenv`"),
         (
             "request to https://npm.example.com/a/-/a-1.tgz failed, reason: getaddrinfo ENOTFOUND",
             "REPLACE_REGISTRY_HOST=always`",
         ),
-        (
-            "RuntimeError: Either 'SQL_URI' or 'SQL_BINDS' must be set.",
-            "shop SQL_URI`",
-        ),
+        ("RuntimeError: Either 'SQL_URI' or 'SQL_BINDS' must be set.", "shop SQL_URI`"),
         ("ModuleNotFoundError: No module named 'jwt'", "add `PyJWT`"),
         ("/app/src/a.ts:19:11: ERROR: Expected", "fix src/a.ts:19"),
         ("./app/a.ts:4:10\nType error: Module", "fix app/a.ts:4"),
@@ -97,10 +54,7 @@ fn each_usual_failure_has_one_step() {
 #[test]
 fn a_database_that_exists_is_not_created_again() {
     let found = advice("connect ECONNREFUSED ::1:5432", &["postgres"]).unwrap();
-    assert!(
-        found.contains("DATABASE_URL") && !found.contains("create"),
-        "{found}"
-    );
+    assert!(found.contains("DATABASE_URL") && !found.contains("create"), "{found}");
 }
 
 #[test]
@@ -118,10 +72,7 @@ fn doubtful_output_gets_no_advice() {
 
 #[test]
 fn only_a_port_that_the_program_wants_is_fixed() {
-    assert_eq!(
-        fixed_port("listen EADDRINUSE: address already in use :::3000"),
-        Some(3000)
-    );
+    assert_eq!(fixed_port("listen EADDRINUSE: address already in use :::3000"), Some(3000));
     assert_eq!(fixed_port("connect ECONNREFUSED 127.0.0.1:5432"), None);
 }
 

@@ -11,19 +11,10 @@ use crate::samples::{CHORES, GUESTBOOK, HELLO, INVALID, WORKER};
 /// A manifest without faults, as JSON, which is YAML.
 pub(crate) fn valid() -> impl Strategy<Value = Value> {
     let types = prop::collection::btree_map("[a-z]([-a-z0-9]{0,8}[a-z0-9])?", instance(), 0..4);
-    (
-        name(),
-        variables(),
-        types,
-        prop::option::of(scripts()),
-        services(),
-    )
-        .prop_map(|(name, env, types, prepare, services)| {
-            let instances: Vec<Value> = types
-                .into_iter()
-                .enumerate()
-                .map(|(index, (name, instance))| named(index, &name, instance))
-                .collect();
+    (name(), variables(), types, prop::option::of(scripts()), services()).prop_map(
+        |(name, env, types, prepare, services)| {
+            let instances: Vec<Value> =
+                types.into_iter().enumerate().map(|(index, (name, instance))| named(index, &name, instance)).collect();
             let mut application = json!({"name": name, "env": env});
             if let Some(commands) = prepare {
                 insert(&mut application, "prepare", json!({"commands": commands}));
@@ -34,45 +25,31 @@ pub(crate) fn valid() -> impl Strategy<Value = Value> {
                 "instances": instances,
                 "services": services,
             })
-        })
+        },
+    )
 }
 
 /// A sample with bytes taken out, put in, or repeated; still UTF-8.
 pub(crate) fn mutated() -> impl Strategy<Value = String> {
     let sample = prop::sample::select(vec![HELLO, GUESTBOOK, CHORES, WORKER, INVALID]);
     let fragments = "[-\\[\\]{}:,#&*!|>'\"%@`?~ \n\ta-c0]{0,8}";
-    (
-        sample,
-        prop::collection::vec((any::<prop::sample::Index>(), 0..12_usize, fragments), 1..5),
+    (sample, prop::collection::vec((any::<prop::sample::Index>(), 0..12_usize, fragments), 1..5)).prop_map(
+        |(sample, edits)| {
+            edits.into_iter().fold(sample.to_owned(), |text, (index, cut, piece)| {
+                let characters: Vec<char> = text.chars().collect();
+                let start = index.index(characters.len() + 1);
+                let end = (start + cut).min(characters.len());
+                let (before, rest) = characters.split_at(start);
+                let after = &rest[end - start..];
+                before.iter().chain(piece.chars().collect::<Vec<_>>().iter()).chain(after).collect()
+            })
+        },
     )
-        .prop_map(|(sample, edits)| {
-            edits
-                .into_iter()
-                .fold(sample.to_owned(), |text, (index, cut, piece)| {
-                    let characters: Vec<char> = text.chars().collect();
-                    let start = index.index(characters.len() + 1);
-                    let end = (start + cut).min(characters.len());
-                    let (before, rest) = characters.split_at(start);
-                    let after = &rest[end - start..];
-                    before
-                        .iter()
-                        .chain(piece.chars().collect::<Vec<_>>().iter())
-                        .chain(after)
-                        .collect()
-                })
-        })
 }
 
 fn named(index: usize, name: &str, mut instance: Value) -> Value {
     insert(&mut instance, "name", json!(name));
-    insert(
-        &mut instance,
-        "hostnames",
-        json!([
-            format!("{name}.example.com"),
-            format!("*.h{index}.example.com")
-        ]),
-    );
+    insert(&mut instance, "hostnames", json!([format!("{name}.example.com"), format!("*.h{index}.example.com")]));
     instance
 }
 
@@ -97,15 +74,13 @@ fn variables() -> impl Strategy<Value = Map<String, Value>> {
         any::<i32>().prop_map(Value::from),
         any::<bool>().prop_map(Value::from)
     ];
-    prop::collection::btree_map("X[A-Z0-9_]{0,8}", value, 0..4)
-        .prop_map(|map| map.into_iter().collect())
+    prop::collection::btree_map("X[A-Z0-9_]{0,8}", value, 0..4).prop_map(|map| map.into_iter().collect())
 }
 
 fn scripts() -> impl Strategy<Value = Vec<Value>> {
     let plugin = prop::sample::select(vec!["paasmaker.prepare.shell", "paasmaker.startup.shell"]);
-    let script = (plugin, prop::collection::vec(text(), 1..4)).prop_map(
-        |(plugin, commands)| json!({"plugin": plugin, "parameters": {"commands": commands}}),
-    );
+    let script = (plugin, prop::collection::vec(text(), 1..4))
+        .prop_map(|(plugin, commands)| json!({"plugin": plugin, "parameters": {"commands": commands}}));
     prop::collection::vec(script, 0..3)
 }
 
@@ -131,43 +106,29 @@ fn instance() -> impl Strategy<Value = Value> {
             "plugin": "paasmaker.runtime.php", "version": version, "parameters": {"document_root": "."},
         })),
     ];
-    let health =
-        prop::option::of(("/[a-z]{0,8}", 10..300_000_u32).prop_map(
-            |(path, interval)| json!({"path": path, "interval": format!("{interval}ms")}),
-        ));
-    let stop = (
-        prop::sample::select(vec!["TERM", "SIGINT", "KILL"]),
-        0..3600_u32,
-    )
+    let health = prop::option::of(
+        ("/[a-z]{0,8}", 10..300_000_u32)
+            .prop_map(|(path, interval)| json!({"path": path, "interval": format!("{interval}ms")})),
+    );
+    let stop = (prop::sample::select(vec!["TERM", "SIGINT", "KILL"]), 0..3600_u32)
         .prop_map(|(signal, grace)| json!({"signal": signal, "grace": grace}));
     let crons = prop::collection::vec(
-        (0..60_u8, 0..24_u8, "/[a-z]{0,5}").prop_map(
-            |(minute, hour, uri)| json!({"runspec": format!("{minute} {hour} * * *"), "uri": uri}),
-        ),
+        (0..60_u8, 0..24_u8, "/[a-z]{0,5}")
+            .prop_map(|(minute, hour, uri)| json!({"runspec": format!("{minute} {hour} * * *"), "uri": uri})),
         0..3,
     );
-    (
-        runtime,
-        0..=1000_u32,
-        any::<bool>(),
-        variables(),
-        scripts(),
-        health,
-        stop,
-        crons,
+    (runtime, 0..=1000_u32, any::<bool>(), variables(), scripts(), health, stop, crons).prop_map(
+        |(runtime, quantity, exclusive, env, startup, health, stop, crons)| {
+            let mut instance = json!({
+                "runtime": runtime, "quantity": quantity, "exclusive": exclusive, "env": env,
+                "startup": startup, "stop": stop, "crons": crons,
+            });
+            if let Some(health) = health {
+                insert(&mut instance, "health", health);
+            }
+            instance
+        },
     )
-        .prop_map(
-            |(runtime, quantity, exclusive, env, startup, health, stop, crons)| {
-                let mut instance = json!({
-                    "runtime": runtime, "quantity": quantity, "exclusive": exclusive, "env": env,
-                    "startup": startup, "stop": stop, "crons": crons,
-                });
-                if let Some(health) = health {
-                    insert(&mut instance, "health", health);
-                }
-                instance
-            },
-        )
 }
 
 /// An expression whose meaning can be looked up: lists of minutes, hours, and months.
@@ -184,12 +145,7 @@ impl Times {
             let values: Vec<String> = values.iter().map(i8::to_string).collect();
             values.join(",")
         };
-        format!(
-            "{} {} * {} *",
-            list(&self.minutes),
-            list(&self.hours),
-            list(&self.months)
-        )
+        format!("{} {} * {} *", list(&self.minutes), list(&self.hours), list(&self.months))
     }
 
     pub(crate) fn matches(&self, local: DateTime) -> bool {
@@ -200,14 +156,11 @@ impl Times {
 }
 
 pub(crate) fn times() -> impl Strategy<Value = Times> {
-    let subset =
-        |range: std::ops::Range<i8>, max: usize| prop::collection::btree_set(range, 1..max);
-    (subset(0..60, 8), subset(0..24, 8), subset(1..13, 6)).prop_map(|(minutes, hours, months)| {
-        Times {
-            minutes,
-            hours,
-            months,
-        }
+    let subset = |range: std::ops::Range<i8>, max: usize| prop::collection::btree_set(range, 1..max);
+    (subset(0..60, 8), subset(0..24, 8), subset(1..13, 6)).prop_map(|(minutes, hours, months)| Times {
+        minutes,
+        hours,
+        months,
     })
 }
 
@@ -254,9 +207,8 @@ pub(crate) fn expression() -> impl Strategy<Value = String> {
         1 => (0..8_u32).prop_map(|day| format!("{day}L")),
         1 => (1..20_u32).prop_map(|period| format!("%{period}")),
     ];
-    (minutes, hours, days, months, weekdays).prop_map(|(minute, hour, day, month, weekday)| {
-        format!("{minute} {hour} {day} {month} {weekday}")
-    })
+    (minutes, hours, days, months, weekdays)
+        .prop_map(|(minute, hour, day, month, weekday)| format!("{minute} {hour} {day} {month} {weekday}"))
 }
 
 fn number(of: std::ops::Range<u32>) -> impl Strategy<Value = String> {

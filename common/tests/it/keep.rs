@@ -57,7 +57,8 @@ fn paths_that_are_not_below_the_application_are_refused() {
 
 #[test]
 fn a_linker_never_runs_on_a_kept_path() {
-    let linker = "startup: [{plugin: paasmaker.startup.filesystemlinker, parameters: {directories: [data/uploads, media]}}]
+    let linker =
+        "startup: [{plugin: paasmaker.startup.filesystemlinker, parameters: {directories: [data/uploads, media]}}]
 services: [{name: files, plugin: paasmaker.service.filesystem}]";
 
     let spec = read("[media]", linker).unwrap();
@@ -97,8 +98,7 @@ fn overlap_on_uploads_ends_when_a_path_may_be_a_database() {
 
 #[test]
 fn start_is_not_shown_as_done_before_the_handover() {
-    let steps =
-        ["register", "start", "healthy"].map(|name| json!({"name": name, "state": "succeeded"}));
+    let steps = ["register", "start", "healthy"].map(|name| json!({"name": name, "state": "succeeded"}));
     let job = json!({
         "id": 1, "kind": "deploy", "application": 1, "version": 2, "version_number": 2,
         "state": "running", "steps": steps, "created": Timestamp(0),

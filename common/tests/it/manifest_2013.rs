@@ -98,21 +98,14 @@ fn full_manifest_of_2013_is_read() {
     assert_eq!(spec.application.as_str(), "foo.Example-1");
     // PHP 5.4, which nobody has any more.
     assert_eq!(spec.prepare.unwrap().runtime.unwrap().version, "latest");
-    let [web, worker, legacy] = spec.instance_types.as_slice() else {
-        panic!("{:?}", spec.instance_types)
-    };
+    let [web, worker, legacy] = spec.instance_types.as_slice() else { panic!("{:?}", spec.instance_types) };
     assert_eq!(
         web.runtime.program,
-        Program::Command {
-            launch_command: "python app.py --port=%(port)d --load=100%%".to_owned()
-        }
+        Program::Command { launch_command: "python app.py --port=%(port)d --load=100%%".to_owned() }
     );
     assert_eq!(web.hostnames.len(), 3);
     assert_eq!(web.startup.len(), 2);
-    assert_eq!(
-        (worker.quantity, worker.standalone, worker.exclusive),
-        (2, true, true)
-    );
+    assert_eq!((worker.quantity, worker.standalone, worker.exclusive), (2, true, true));
     assert_eq!(worker.runtime.plugin.as_str(), "paasmaker.runtime.ruby");
     assert_eq!(worker.runtime.version, "latest");
     assert!(!legacy.standalone && !legacy.exclusive);
@@ -142,32 +135,17 @@ services: [{name: files, plugin: paasmaker.service.filesystem}]
 
     let prepare = checked.spec.prepare.unwrap();
     let runtime = prepare.runtime.unwrap();
-    assert_eq!(
-        (runtime.plugin.as_str(), &*runtime.version),
-        ("paasmaker.runtime.node", "18.2")
-    );
+    assert_eq!((runtime.plugin.as_str(), &*runtime.version), ("paasmaker.runtime.node", "18.2"));
     let install = "venv/bin/pip install -r 'my packages.txt'";
-    assert_eq!(
-        prepare.scripts[0].commands,
-        ["python3 -m venv venv", install]
-    );
+    assert_eq!(prepare.scripts[0].commands, ["python3 -m venv venv", install]);
     let web = &checked.spec.instance_types[0];
     assert_eq!(web.runtime.version, "latest");
     assert!(web.startup[0].commands[0].contains("ln -s /data/files/web/files web/files"));
-    let [notice] = checked.notices.as_slice() else {
-        panic!("{:?}", checked.notices)
-    };
-    assert!(
-        notice
-            .message
-            .contains("version 5.3 is no longer maintained")
-    );
+    let [notice] = checked.notices.as_slice() else { panic!("{:?}", checked.notices) };
+    assert!(notice.message.contains("version 5.3 is no longer maintained"));
     let stripped = text.replace("{name: files, plugin: paasmaker.service.filesystem}", "");
     let fault = &parse(&stripped).unwrap_err()[0];
-    assert!(
-        fault.message.contains("stores files in a service"),
-        "{fault:?}"
-    );
+    assert!(fault.message.contains("stores files in a service"), "{fault:?}");
 }
 
 #[test]
@@ -180,14 +158,8 @@ fn smallest_manifest_is_read() {
 #[test]
 fn keys_already_obsolete_in_2013_are_refused() {
     for (written, path) in [
-        (
-            "provider: paasmaker.service.parameters",
-            "services[0].provider",
-        ),
-        (
-            "plugin: paasmaker.service.parameters, provider: x",
-            "services[0].provider",
-        ),
+        ("provider: paasmaker.service.parameters", "services[0].provider"),
+        ("plugin: paasmaker.service.parameters, provider: x", "services[0].provider"),
     ] {
         let text = format!(
             "manifest: {{format: 1}}\napplication: {{name: a}}\ninstances: []\nservices: [{{name: s, {written}}}]\n"

@@ -7,12 +7,7 @@ use crate::samples::{INVALID, application, document, instance, shell};
 /// The one fault of `text`.
 fn fault(text: &str) -> Fault {
     let mut faults = parse(text).expect_err(text);
-    assert_eq!(
-        faults.len(),
-        1,
-        "{}",
-        render_faults("manifest.yml", text, &faults)
-    );
+    assert_eq!(faults.len(), 1, "{}", render_faults("manifest.yml", text, &faults));
     faults.remove(0)
 }
 
@@ -25,11 +20,8 @@ pub(crate) fn check(text: &str, path: &str, message: &str) {
 
 #[test]
 fn every_error_in_the_invalid_sample_is_reported_with_its_position() {
-    let found: Vec<(u32, u32, String)> = parse(INVALID)
-        .unwrap_err()
-        .into_iter()
-        .map(|fault| (fault.line, fault.column, fault.path))
-        .collect();
+    let found: Vec<(u32, u32, String)> =
+        parse(INVALID).unwrap_err().into_iter().map(|fault| (fault.line, fault.column, fault.path)).collect();
 
     let expected = [
         (4, 11, "manifest.format"),
@@ -57,10 +49,7 @@ fn every_error_in_the_invalid_sample_is_reported_with_its_position() {
         (45, 17, "instances[2].hostnames[0]"),
         (49, 13, "services[0].plugin"),
     ];
-    assert_eq!(
-        found,
-        expected.map(|(line, column, path)| (line, column, path.to_owned()))
-    );
+    assert_eq!(found, expected.map(|(line, column, path)| (line, column, path.to_owned())));
 }
 
 #[test]
@@ -79,16 +68,8 @@ fn error_is_rendered_with_its_line_and_a_caret() {
 
 #[test]
 fn rendering_tolerates_positions_outside_the_text() {
-    let fault = Fault {
-        line: 7,
-        column: 900,
-        path: String::new(),
-        message: "far away".to_owned(),
-    };
-    let long = Fault {
-        line: 1,
-        ..fault.clone()
-    };
+    let fault = Fault { line: 7, column: 900, path: String::new(), message: "far away".to_owned() };
+    let long = Fault { line: 1, ..fault.clone() };
 
     assert_eq!(render_faults("f", "", &[fault]), "f:7:900: far away\n");
     assert!(render_faults("f", &"é".repeat(1000), &[long]).contains("^\n"));
@@ -146,51 +127,21 @@ fn document_must_be_one_mapping() {
     check("hello\n", "", "found `hello`; expected a mapping");
     check(&document("---\na: b\n"), "", "only one is allowed");
     check(&document("[a]: b\n"), "", "a key must be text");
-    check(
-        &document("services: !mine []\n"),
-        "services",
-        "the tag `!mine`",
-    );
+    check(&document("services: !mine []\n"), "services", "the tag `!mine`");
 }
 
 #[test]
 fn missing_keys_are_reported_where_they_belong() {
-    let missing: Vec<_> = parse("services: []\n")
-        .unwrap_err()
-        .into_iter()
-        .map(|fault| (fault.line, fault.path))
-        .collect();
-    assert_eq!(
-        missing,
-        [
-            (1, "manifest".to_owned()),
-            (1, "application".to_owned()),
-            (1, "instances".to_owned())
-        ]
-    );
+    let missing: Vec<_> =
+        parse("services: []\n").unwrap_err().into_iter().map(|fault| (fault.line, fault.path)).collect();
+    assert_eq!(missing, [(1, "manifest".to_owned()), (1, "application".to_owned()), (1, "instances".to_owned())]);
 
     let needs = "it is required";
-    check(
-        &application("").replace("  name: a\n", "  env: {}\n"),
-        "application.name",
-        needs,
-    );
-    check(
-        &instance("").replace("version: 1, ", ""),
-        "instances[0].runtime.version",
-        needs,
-    );
-    check(
-        &shell("{}"),
-        "instances[0].runtime.parameters.launch_command",
-        needs,
-    );
+    check(&application("").replace("  name: a\n", "  env: {}\n"), "application.name", needs);
+    check(&instance("").replace("version: 1, ", ""), "instances[0].runtime.version", needs);
+    check(&shell("{}"), "instances[0].runtime.parameters.launch_command", needs);
     check(&instance("health: {}"), "instances[0].health.path", needs);
-    check(
-        &document("services: [{plugin: paasmaker.service.parameters}]"),
-        "services[0].name",
-        needs,
-    );
+    check(&document("services: [{plugin: paasmaker.service.parameters}]"), "services[0].name", needs);
     check(
         &instance("").replace(", parameters: {launch_command: run}", ""),
         "instances[0].runtime.parameters.launch_command",
@@ -203,53 +154,25 @@ fn unknown_keys_are_refused_except_in_free_form_sections() {
     let script = "plugin: paasmaker.startup.shell, parameters: {commands: [a]}";
     for (text, path) in [
         (document("other: 1"), "other"),
-        (
-            document("").replace("format: 1", "format: 1, other: 1"),
-            "manifest.other",
-        ),
+        (document("").replace("format: 1", "format: 1, other: 1"), "manifest.other"),
         (application("other: 1"), "application.other"),
-        (
-            application("prepare: {other: 1}"),
-            "application.prepare.other",
-        ),
-        (
-            application("release: {commands: [a], other: 1}"),
-            "application.release.other",
-        ),
+        (application("prepare: {other: 1}"), "application.prepare.other"),
+        (application("release: {commands: [a], other: 1}"), "application.release.other"),
         (instance("other: 1"), "instances[0].other"),
-        (
-            instance(&format!("startup: [{{{script}, other: 1}}]")),
-            "instances[0].startup[0].other",
-        ),
-        (
-            instance("health: {path: /, other: 1}"),
-            "instances[0].health.other",
-        ),
+        (instance(&format!("startup: [{{{script}, other: 1}}]")), "instances[0].startup[0].other"),
+        (instance("health: {path: /, other: 1}"), "instances[0].health.other"),
         (instance("stop: {other: 1}"), "instances[0].stop.other"),
         (instance("limits: {other: 1}"), "instances[0].limits.other"),
-        (
-            instance("crons: [{runspec: '@daily', uri: /, other: 1}]"),
-            "instances[0].crons[0].other",
-        ),
-        (
-            instance("placement: {plugin: paasmaker.placement.default, other: 1}"),
-            "instances[0].placement.other",
-        ),
-        (
-            shell("{launch_command: a, other: 1}"),
-            "instances[0].runtime.parameters.other",
-        ),
+        (instance("crons: [{runspec: '@daily', uri: /, other: 1}]"), "instances[0].crons[0].other"),
+        (instance("placement: {plugin: paasmaker.placement.default, other: 1}"), "instances[0].placement.other"),
+        (shell("{launch_command: a, other: 1}"), "instances[0].runtime.parameters.other"),
     ] {
         check(&text, path, "unknown key `other`");
     }
     for text in [
         application("tags: {other: {deep: [1]}}\nenv: {OTHER: 1}"),
-        document(
-            "services: [{name: s, plugin: paasmaker.service.parameters, parameters: {other: 1}}]",
-        ),
-        instance(
-            "placement: {plugin: paasmaker.placement.default, parameters: {tags: {other: 1}}}",
-        ),
+        document("services: [{name: s, plugin: paasmaker.service.parameters, parameters: {other: 1}}]"),
+        instance("placement: {plugin: paasmaker.placement.default, parameters: {tags: {other: 1}}}"),
     ] {
         assert!(parse(&text).is_ok(), "{text}");
     }
@@ -257,33 +180,20 @@ fn unknown_keys_are_refused_except_in_free_form_sections() {
 
 #[test]
 fn misspelled_key_gets_a_suggestion_and_is_not_also_reported_missing() {
-    check(
-        &instance("helth: {path: /}"),
-        "instances[0].helth",
-        "did you mean `health`?",
-    );
+    check(&instance("helth: {path: /}"), "instances[0].helth", "did you mean `health`?");
     check(
         &shell("{launch-command: run}"),
         "instances[0].runtime.parameters.launch-command",
         "did you mean `launch_command`?",
     );
-    check(
-        &instance("stop: {signal: term}"),
-        "instances[0].stop.signal",
-        "did you mean `TERM`?",
-    );
-    check(
-        &instance("").replace("instances", "instance"),
-        "instance",
-        "did you mean `instances`?",
-    );
+    check(&instance("stop: {signal: term}"), "instances[0].stop.signal", "did you mean `TERM`?");
+    check(&instance("").replace("instances", "instance"), "instance", "did you mean `instances`?");
 }
 
 #[test]
 fn names_are_unique() {
     let one = "- {name: A, runtime: {plugin: x, version: 1}}";
-    let types =
-        |lines: &str| document("").replace("instances: []", &format!("instances:\n{lines}"));
+    let types = |lines: &str| document("").replace("instances: []", &format!("instances:\n{lines}"));
 
     check(
         &types(&format!("{one}\n{}", one.replace('A', "a"))),
@@ -291,33 +201,18 @@ fn names_are_unique() {
         "the instance type `a` appears twice, first in instances[0].name on line 4",
     );
     let service = "{name: s, plugin: paasmaker.service.parameters}";
-    check(
-        &document(&format!("services: [{service}, {service}]")),
-        "services[1].name",
-        "the service `s`",
-    );
+    check(&document(&format!("services: [{service}, {service}]")), "services[1].name", "the service `s`");
     let first = one.replace("}}", "}, hostnames: [Www.example.com, www.example.com.]}");
     let second = first.replace("name: A", "name: b");
-    check(
-        &types(&format!("{first}\n{second}")),
-        "instances[1].hostnames[0]",
-        "first in instances[0].hostnames[0]",
-    );
+    check(&types(&format!("{first}\n{second}")), "instances[1].hostnames[0]", "first in instances[0].hostnames[0]");
     let cron = "{runspec: '@daily', uri: /, name: c}";
-    check(
-        &instance(&format!("crons: [{cron}, {cron}]")),
-        "instances[0].crons[1].name",
-        "the cron `c`",
-    );
+    check(&instance(&format!("crons: [{cron}, {cron}]")), "instances[0].crons[1].name", "the cron `c`");
 }
 
 #[test]
 fn cron_that_is_never_due_is_refused_with_the_reason() {
     for (runspec, message) in [
-        (
-            "*/0 * * * *",
-            "the minute `*/0` is not allowed: a step must be a number from 1 up",
-        ),
+        ("*/0 * * * *", "the minute `*/0` is not allowed: a step must be a number from 1 up"),
         ("0 0 30 2 *", "it never matches: no year has such a time"),
         ("0 24 * * *", "the hour `24` is not allowed"),
         ("0 0 * *", "it has 4 fields instead of 5"),
@@ -331,20 +226,12 @@ fn cron_that_is_never_due_is_refused_with_the_reason() {
         );
     }
     for (zone, message) in [
-        (
-            "Europe/Belin",
-            "found `Europe/Belin`; did you mean `Europe/Berlin`? (expected the IANA name",
-        ),
+        ("Europe/Belin", "found `Europe/Belin`; did you mean `Europe/Berlin`? (expected the IANA name"),
         ("Paris", "did you mean `Europe/Paris`?"),
-        (
-            "CEST",
-            "found `CEST`; expected the IANA name of a time zone, such as UTC or Europe/Paris",
-        ),
+        ("CEST", "found `CEST`; expected the IANA name of a time zone, such as UTC or Europe/Paris"),
     ] {
         check(
-            &instance(&format!(
-                "crons: [{{runspec: '@daily', uri: /, timezone: {zone}}}]"
-            )),
+            &instance(&format!("crons: [{{runspec: '@daily', uri: /, timezone: {zone}}}]")),
             "instances[0].crons[0].timezone",
             message,
         );
@@ -355,26 +242,10 @@ fn cron_that_is_never_due_is_refused_with_the_reason() {
 fn cron_requests_a_uri_or_runs_a_command() {
     for (cron, path, message) in [
         ("{runspec: '@daily'}", "uri", "unless there is a `command`"),
-        (
-            "{runspec: '@daily', comand: run}",
-            "comand",
-            "did you mean `command`?",
-        ),
-        (
-            "{runspec: '@daily', uri: /, command: run}",
-            "uri",
-            "either requests a `uri` or runs a `command`",
-        ),
-        (
-            "{runspec: '@daily', command: run %(port)d}",
-            "command",
-            "the commands of crons have no port",
-        ),
-        (
-            "{runspec: '@daily', command: \"run 'it\"}",
-            "command",
-            "never closed",
-        ),
+        ("{runspec: '@daily', comand: run}", "comand", "did you mean `command`?"),
+        ("{runspec: '@daily', uri: /, command: run}", "uri", "either requests a `uri` or runs a `command`"),
+        ("{runspec: '@daily', command: run %(port)d}", "command", "the commands of crons have no port"),
+        ("{runspec: '@daily', command: \"run 'it\"}", "command", "never closed"),
     ] {
         let text = instance(&format!("crons: [{cron}]"));
         check(&text, &format!("instances[0].crons[0].{path}"), message);
@@ -384,16 +255,11 @@ fn cron_requests_a_uri_or_runs_a_command() {
 #[test]
 fn standalone_type_has_nothing_that_needs_a_port() {
     check(
-        &shell("{launch_command: 'run %(port)d'}")
-            .replace("- name: web", "- name: web\n    standalone: true"),
+        &shell("{launch_command: 'run %(port)d'}").replace("- name: web", "- name: web\n    standalone: true"),
         "instances[0].runtime.parameters.launch_command",
         "standalone types",
     );
-    check(
-        &instance("standalone: true\nhealth: {path: /}"),
-        "instances[0].health",
-        "no port",
-    );
+    check(&instance("standalone: true\nhealth: {path: /}"), "instances[0].health", "no port");
     check(
         &shell("{document_root: .}")
             .replace("shell", "static")
@@ -426,20 +292,9 @@ fn unsupported_plugin_error_lists_the_supported_ones() {
 
 #[test]
 fn uri_that_is_invalid_in_a_request_is_refused() {
-    for bad in [
-        "/a<b",
-        "/a>b",
-        "/a?b=\"c\"",
-        "/a`b",
-        "/a#b",
-        "/a b",
-        "/ä",
-        "a",
-    ] {
+    for bad in ["/a<b", "/a>b", "/a?b=\"c\"", "/a`b", "/a#b", "/a b", "/ä", "a"] {
         let text = serde_json::Value::from(bad);
-        let fault = fault(&instance(&format!(
-            "crons: [{{runspec: '@daily', uri: {text}}}]"
-        )));
+        let fault = fault(&instance(&format!("crons: [{{runspec: '@daily', uri: {text}}}]")));
         assert_eq!(fault.path, "instances[0].crons[0].uri", "{bad}");
     }
     let plain = "/~a!$&'()*+,;=:@/%3C?b={}|^[]\\_";
@@ -450,9 +305,5 @@ fn uri_that_is_invalid_in_a_request_is_refused() {
 
 #[test]
 fn manifest_of_cloud_foundry_is_recognised() {
-    check(
-        "applications:\n- name: shop\n  memory: 512M\n  instances: 2\n",
-        "applications",
-        "a Cloud Foundry manifest",
-    );
+    check("applications:\n- name: shop\n  memory: 512M\n  instances: 2\n", "applications", "a Cloud Foundry manifest");
 }

@@ -35,10 +35,7 @@ fn quoted(text: &str) -> String {
 
 fn refusal(text: &str) -> String {
     let faults = parse(text).expect_err(text);
-    faults
-        .into_iter()
-        .map(|fault| format!("{}: {}\n", fault.path, fault.message))
-        .collect()
+    faults.into_iter().map(|fault| format!("{}: {}\n", fault.path, fault.message)).collect()
 }
 
 #[test]
@@ -57,10 +54,7 @@ fn metacharacters_in_values_arrive_byte_exact() {
             "services: [{{name: s, plugin: paasmaker.service.parameters, parameters: {{{written}: [{written}]}}}}]"
         ));
         let service = spec(&text).services.first().unwrap().clone();
-        assert_eq!(
-            service.parameters.reveal().get(value),
-            Some(&Value::from(vec![value]))
-        );
+        assert_eq!(service.parameters.reveal().get(value), Some(&Value::from(vec![value])));
     }
 }
 
@@ -72,13 +66,8 @@ fn metacharacters_in_a_launch_command_reach_no_shell() {
 
         let runtime = spec(&text).instance_types.first().unwrap().runtime.clone();
 
-        let common::application::Program::Command { launch_command } = runtime.program else {
-            panic!("{runtime:?}")
-        };
-        assert_eq!(
-            launch::arguments(&launch_command, Some(1)).unwrap(),
-            ["run", value]
-        );
+        let common::application::Program::Command { launch_command } = runtime.program else { panic!("{runtime:?}") };
+        assert_eq!(launch::arguments(&launch_command, Some(1)).unwrap(), ["run", value]);
     }
 }
 
@@ -87,60 +76,27 @@ fn metacharacters_in_names_are_refused() {
     for value in METACHARACTERS {
         let written = quoted(value);
         for (text, path) in [
+            (application("").replace("name: a", &format!("name: {written}")), "application.name"),
+            (instance("").replace("name: web", &format!("name: {written}")), "instances[0].name"),
             (
-                application("").replace("name: a", &format!("name: {written}")),
-                "application.name",
-            ),
-            (
-                instance("").replace("name: web", &format!("name: {written}")),
-                "instances[0].name",
-            ),
-            (
-                document(&format!(
-                    "services: [{{name: {written}, plugin: paasmaker.service.parameters}}]"
-                )),
+                document(&format!("services: [{{name: {written}, plugin: paasmaker.service.parameters}}]")),
                 "services[0].name",
             ),
+            (instance("").replace("paasmaker.runtime.shell", &written), "instances[0].runtime.plugin"),
+            (instance(&format!("env: {{{written}: x}}")), "instances[0].env"),
+            (instance(&format!("hostnames: [{written}]")), "instances[0].hostnames[0]"),
+            (instance(&format!("health: {{path: {written}}}")), "instances[0].health.path"),
+            (instance(&format!("crons: [{{runspec: '@daily', uri: {written}}}]")), "instances[0].crons[0].uri"),
+            (instance(&format!("crons: [{{runspec: {written}, uri: /}}]")), "instances[0].crons[0].runspec"),
             (
-                instance("").replace("paasmaker.runtime.shell", &written),
-                "instances[0].runtime.plugin",
-            ),
-            (
-                instance(&format!("env: {{{written}: x}}")),
-                "instances[0].env",
-            ),
-            (
-                instance(&format!("hostnames: [{written}]")),
-                "instances[0].hostnames[0]",
-            ),
-            (
-                instance(&format!("health: {{path: {written}}}")),
-                "instances[0].health.path",
-            ),
-            (
-                instance(&format!("crons: [{{runspec: '@daily', uri: {written}}}]")),
-                "instances[0].crons[0].uri",
-            ),
-            (
-                instance(&format!("crons: [{{runspec: {written}, uri: /}}]")),
-                "instances[0].crons[0].runspec",
-            ),
-            (
-                instance(&format!(
-                    "crons: [{{runspec: '@daily', uri: /, timezone: {written}}}]"
-                )),
+                instance(&format!("crons: [{{runspec: '@daily', uri: /, timezone: {written}}}]")),
                 "instances[0].crons[0].timezone",
             ),
-            (
-                instance(&format!("stop: {{signal: {written}}}")),
-                "instances[0].stop.signal",
-            ),
+            (instance(&format!("stop: {{signal: {written}}}")), "instances[0].stop.signal"),
         ] {
             // `-x`, `--help`, `*`, `~` and `../..` are made of characters that a plugin, a
             // service, or a version may have; nothing is executed or opened by those names.
-            let harmless = value
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || b"-.".contains(&byte));
+            let harmless = value.bytes().all(|byte| byte.is_ascii_lowercase() || b"-.".contains(&byte));
             if harmless && (path.ends_with("plugin") || path == "services[0].name") {
                 continue;
             }
@@ -161,9 +117,7 @@ fn control_characters_are_refused_in_every_text() {
             application(&format!("release: {{commands: [{written}]}}")),
             shell(&format!("{{launch_command: {written}}}")),
             instance(&format!("hostnames: [{written}]")),
-            instance(&format!(
-                "crons: [{{runspec: '@daily', uri: /, password: {written}}}]"
-            )),
+            instance(&format!("crons: [{{runspec: '@daily', uri: /, password: {written}}}]")),
             document(&format!(
                 "services: [{{name: s, plugin: paasmaker.service.parameters, parameters: {{a: [{written}]}}}}]"
             )),
@@ -198,12 +152,7 @@ fn string_lengths_are_limited() {
 #[test]
 fn alias_bomb_is_refused() {
     let levels: String = (1..12)
-        .map(|level| {
-            format!(
-                "a{level}: &a{level} [{}]\n",
-                vec![format!("*a{}", level - 1); 10].join(",")
-            )
-        })
+        .map(|level| format!("a{level}: &a{level} [{}]\n", vec![format!("*a{}", level - 1); 10].join(",")))
         .collect();
 
     let refusal = refusal(&format!("a0: &a0 [x]\n{levels}"));
@@ -213,11 +162,7 @@ fn alias_bomb_is_refused() {
 
 #[test]
 fn alias_bomb_of_text_is_refused() {
-    let text = format!(
-        "a: &a {}\nb: [{}]\n",
-        "x".repeat(60_000),
-        "*a, ".repeat(10_000)
-    );
+    let text = format!("a: &a {}\nb: [{}]\n", "x".repeat(60_000), "*a, ".repeat(10_000));
 
     assert!(refusal(&text).contains("bytes of text, with all aliases expanded"));
 }
@@ -225,9 +170,7 @@ fn alias_bomb_of_text_is_refused() {
 #[test]
 fn merge_bomb_is_refused() {
     let keys: String = (0..1000).map(|index| format!("k{index}: 1, ")).collect();
-    let merges: String = (0..1000)
-        .map(|index| format!("b{index}: {{<<: *a}}\n"))
-        .collect();
+    let merges: String = (0..1000).map(|index| format!("b{index}: {{<<: *a}}\n")).collect();
 
     assert!(refusal(&format!("a: &a {{{keys}}}\n{merges}")).contains("with all aliases expanded"));
 }
@@ -240,14 +183,7 @@ fn recursive_alias_is_refused() {
 #[test]
 fn aliases_cannot_bypass_the_depth_limit() {
     let levels: String = (1..10)
-        .map(|level| {
-            format!(
-                "a{level}: &a{level} {}*a{}{}\n",
-                "[".repeat(20),
-                level - 1,
-                "]".repeat(20)
-            )
-        })
+        .map(|level| format!("a{level}: &a{level} {}*a{}{}\n", "[".repeat(20), level - 1, "]".repeat(20)))
         .collect();
 
     assert!(refusal(&format!("a0: &a0 x\n{levels}")).contains("levels deep"));
@@ -255,12 +191,7 @@ fn aliases_cannot_bypass_the_depth_limit() {
 
 #[test]
 fn depth_of_a_hundred_thousand_is_refused() {
-    for text in [
-        "[".repeat(100_000),
-        "{a: ".repeat(50_000),
-        "- ".repeat(100_000),
-        "? ".repeat(100_000),
-    ] {
+    for text in ["[".repeat(100_000), "{a: ".repeat(50_000), "- ".repeat(100_000), "? ".repeat(100_000)] {
         assert!(refusal(&text).contains("levels deep"));
     }
 }
@@ -274,9 +205,8 @@ fn depth_within_the_limit_is_read() {
 
 #[test]
 fn repeated_keys_are_refused() {
-    let refusal = refusal(
-        "manifest: {format: 1}\ninstances: []\napplication:\n  name: a\n  name: b\n  env: {A: 1, A: 2}\n",
-    );
+    let refusal =
+        refusal("manifest: {format: 1}\ninstances: []\napplication:\n  name: a\n  name: b\n  env: {A: 1, A: 2}\n");
 
     assert_eq!(
         refusal,
@@ -287,20 +217,9 @@ fn repeated_keys_are_refused() {
 
 #[test]
 fn overflowing_numbers_are_refused() {
-    for number in [
-        "1e309",
-        "-1e309",
-        "18446744073709551616",
-        ".inf",
-        ".nan",
-        "0xfffffffffffffffff",
-    ] {
-        assert!(
-            refusal(&application(&format!("tags: {{a: {number}}}"))).contains("application.tags.a")
-        );
-        assert!(
-            refusal(&instance(&format!("quantity: {number}"))).contains("instances[0].quantity")
-        );
+    for number in ["1e309", "-1e309", "18446744073709551616", ".inf", ".nan", "0xfffffffffffffffff"] {
+        assert!(refusal(&application(&format!("tags: {{a: {number}}}"))).contains("application.tags.a"));
+        assert!(refusal(&instance(&format!("quantity: {number}"))).contains("instances[0].quantity"));
     }
 }
 

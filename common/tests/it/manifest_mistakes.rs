@@ -17,14 +17,7 @@ instances:
 "#;
 
 /// What no message may have: words of the parser.
-const LIBRARY_JARGON: [&str; 6] = [
-    "expected key",
-    "block mapping",
-    "flow",
-    "scalar",
-    "indicator",
-    "context",
-];
+const LIBRARY_JARGON: [&str; 6] = ["expected key", "block mapping", "flow", "scalar", "indicator", "context"];
 
 /// The last fault after `from` became `to`.
 fn fault_with(from: &str, to: &str) -> Fault {
@@ -34,11 +27,7 @@ fn fault_with(from: &str, to: &str) -> Fault {
     for fault in &faults {
         let message = &fault.message;
         let has_jargon = LIBRARY_JARGON.iter().any(|word| message.contains(word));
-        assert!(
-            !has_jargon,
-            "{}",
-            render_faults("manifest.yml", &text, &faults)
-        );
+        assert!(!has_jargon, "{}", render_faults("manifest.yml", &text, &faults));
     }
     faults.pop().unwrap()
 }
@@ -80,12 +69,7 @@ fn error_for_text_that_needs_quotes_shows_the_quoted_form() {
         check_command(text, &format!("\"{text}\""));
     }
     let braces = "text that begins with `{` or `[` must be in quotation marks";
-    check(
-        r#""python3 app.py --port=%(port)d""#,
-        "{{port}} x",
-        (11, 26),
-        braces,
-    );
+    check(r#""python3 app.py --port=%(port)d""#, "{{port}} x", (11, 26), braces);
     check_command(r#""python3" app.py"#, r#"'"python3" app.py'"#);
     check_command("'python3' app.py", r#""'python3' app.py""#);
     check_command(r#""C:\Users\x""#, r"'C:\Users\x'");
@@ -110,12 +94,7 @@ fn error_for_an_unquoted_runspec_shows_the_quoted_form() {
 #[test]
 fn missing_spaces_and_colons_are_reported() {
     let blank = "a space is missing after the colon; write `";
-    check(
-        "name: shop",
-        "name:shop",
-        (4, 3),
-        &format!("{blank}name: shop`"),
-    );
+    check("name: shop", "name:shop", (4, 3), &format!("{blank}name: shop`"));
     check("name: shop", "name:shop\n  env: {A: b}", (4, 3), blank);
     check("format: 1", "format:1", (2, 3), blank);
     check("version: 1", "version:1", (9, 7), blank);
@@ -126,117 +105,42 @@ fn missing_spaces_and_colons_are_reported() {
     check("name: shop", "name shop\n  env: {A: b}", (4, 3), colon);
     check("application:", "application", (3, 1), colon);
     check("name: shop", "name = shop", (4, 3), "write `name: shop`");
-    check(
-        "name: shop",
-        "name: shop\n  env:\n    A=b",
-        (6, 5),
-        "write `A: b`",
-    );
-    check(
-        r#""python3 app.py --port=%(port)d""#,
-        "|\n  python3 app.py",
-        (12, 3),
-        colon,
-    );
+    check("name: shop", "name: shop\n  env:\n    A=b", (6, 5), "write `A: b`");
+    check(r#""python3 app.py --port=%(port)d""#, "|\n  python3 app.py", (12, 3), colon);
 }
 
 #[test]
 fn wrong_indentation_is_reported() {
-    check(
-        "      version",
-        "     version",
-        (9, 6),
-        "begins in column 6, but the keys above",
-    );
-    check(
-        "      version",
-        "       version",
-        (9, 8),
-        "begin in columns 1, 3, 5, 7",
-    );
-    check(
-        "    hostnames",
-        "   hostnames",
-        (12, 4),
-        "begins in column 4",
-    );
-    check(
-        "application:",
-        " application:",
-        (3, 2),
-        "begin in columns 1, 3",
-    );
+    check("      version", "     version", (9, 6), "begins in column 6, but the keys above");
+    check("      version", "       version", (9, 8), "begin in columns 1, 3, 5, 7");
+    check("    hostnames", "   hostnames", (12, 4), "begins in column 4");
+    check("application:", " application:", (3, 2), "begin in columns 1, 3");
     check("manifest:", "  manifest:", (3, 1), "begin in column 3");
 }
 
 #[test]
 fn unclosed_bracket_or_quote_is_reported_where_it_opens() {
-    check(
-        "com]\n",
-        "com\n",
-        (12, 16),
-        "`[` is opened here and not closed",
-    );
-    check(
-        "com]\n",
-        "com\n    standalone: true\n",
-        (12, 16),
-        "`[` is opened here",
-    );
-    check(
-        "name: shop",
-        "name: shop\n  env: {A: b",
-        (5, 8),
-        "`{` is opened here",
-    );
+    check("com]\n", "com\n", (12, 16), "`[` is opened here and not closed");
+    check("com]\n", "com\n    standalone: true\n", (12, 16), "`[` is opened here");
+    check("name: shop", "name: shop\n  env: {A: b", (5, 8), "`{` is opened here");
     check("(port)d\"", "(port)d", (11, 25), "`\"` is opened here");
-    check(
-        "\"python3 app.py --port=%(port)d\"",
-        "'python3",
-        (11, 25),
-        "`'` is opened here",
-    );
+    check("\"python3 app.py --port=%(port)d\"", "'python3", (11, 25), "`'` is opened here");
 }
 
 #[test]
 fn paste_leftovers_and_merge_conflicts_are_reported() {
     check("manifest:", "```yaml\nmanifest:", (1, 1), "remove it");
-    check(
-        "manifest:",
-        "<!DOCTYPE html>\n<html>",
-        (1, 1),
-        "this is a web page",
-    );
+    check("manifest:", "<!DOCTYPE html>\n<html>", (1, 1), "this is a web page");
     let conflict = "<<<<<<< HEAD\n  name: shop\n=======\n  name: b\n>>>>>>> b";
     check("  name: shop", conflict, (4, 1), "a merge conflict");
-    check(
-        "name: shop",
-        "\"name\": \"shop\",",
-        (4, 11),
-        "YAML has no comma",
-    );
+    check("name: shop", "\"name\": \"shop\",", (4, 11), "YAML has no comma");
 }
 
 #[test]
 fn lookalike_characters_and_syntax_are_reported() {
     check("name: shop", "name:\u{a0}shop", (4, 3), "a no-break space");
-    check(
-        "  name: shop",
-        "\u{a0}\u{a0}name: shop",
-        (4, 1),
-        "a no-break space",
-    );
+    check("  name: shop", "\u{a0}\u{a0}name: shop", (4, 1), "a no-break space");
     check("name: shop", "name： shop", (4, 3), "a full-width colon");
-    check(
-        "name: shop",
-        "name: “shop”",
-        (4, 9),
-        "its curly quotation marks",
-    );
-    check(
-        "[shop.example.com]",
-        "a.com, b.com",
-        (12, 16),
-        "a list, such as `[a.com, b.com]`",
-    );
+    check("name: shop", "name: “shop”", (4, 9), "its curly quotation marks");
+    check("[shop.example.com]", "a.com, b.com", (12, 16), "a list, such as `[a.com, b.com]`");
 }

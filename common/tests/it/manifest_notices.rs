@@ -5,12 +5,7 @@ use common::manifest::parse;
 use crate::samples::{application, instance};
 
 fn notices(text: &str) -> Vec<(u32, String)> {
-    parse(text)
-        .expect(text)
-        .notices
-        .into_iter()
-        .map(|notice| (notice.line, notice.path))
-        .collect()
+    parse(text).expect(text).notices.into_iter().map(|notice| (notice.line, notice.path)).collect()
 }
 
 #[test]
@@ -27,15 +22,10 @@ limits: {memory: 512M, cpu: 1.5, pids: 256, disk: 1G}",
     );
 
     assert_eq!(notices(&text), []);
-    let text = application(
-        "tags: {a: 1}\nprepare: {runtime: {plugin: x, version: 1, parameters: {a: 1}}}",
-    );
+    let text = application("tags: {a: 1}\nprepare: {runtime: {plugin: x, version: 1, parameters: {a: 1}}}");
     assert_eq!(
         notices(&text),
-        [
-            (5, "application.tags".to_owned()),
-            (6, "application.prepare.runtime.parameters".to_owned()),
-        ]
+        [(5, "application.tags".to_owned()), (6, "application.prepare.runtime.parameters".to_owned()),]
     );
 }
 
@@ -69,13 +59,9 @@ fn shell_syntax_in_a_launch_command_gets_a_notice() {
 #[test]
 fn each_shell_syntax_notice_suggests_an_alternative() {
     let output = |command: &str| {
-        let text =
-            instance("").replace("launch_command: run", &format!("launch_command: {command}"));
+        let text = instance("").replace("launch_command: run", &format!("launch_command: {command}"));
         let notices = parse(&text).unwrap().notices;
-        notices
-            .into_iter()
-            .map(|notice| notice.message)
-            .collect::<Vec<_>>()
+        notices.into_iter().map(|notice| notice.message).collect::<Vec<_>>()
     };
     for (command, advice) in [
         ("run --port=$PORT", "write `%(port)d` for the port"),
@@ -91,10 +77,7 @@ fn each_shell_syntax_notice_suggests_an_alternative() {
         ("run –x", "use one or two hyphens"),
     ] {
         let output = output(command);
-        assert!(
-            output.len() == 1 && output[0].contains(advice),
-            "{command}: {output:?}"
-        );
+        assert!(output.len() == 1 && output[0].contains(advice), "{command}: {output:?}");
     }
     assert_eq!(output("run “a $PORT").len(), 2);
 }
@@ -120,12 +103,7 @@ crons: []",
     );
 
     assert_eq!(notices(&text), []);
-    assert_eq!(
-        notices(&application(
-            "tags: {}\nprepare: {runtime: {plugin: null, parameters: {}}}"
-        )),
-        []
-    );
+    assert_eq!(notices(&application("tags: {}\nprepare: {runtime: {plugin: null, parameters: {}}}")), []);
 }
 
 #[test]

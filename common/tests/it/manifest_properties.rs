@@ -9,16 +9,9 @@ use crate::generators::{mutated, valid};
 /// Faults are what they are promised to be, and can be shown.
 fn check_faults(text: &str, faults: &[Fault]) {
     assert!(!faults.is_empty());
-    let positions: Vec<_> = faults
-        .iter()
-        .map(|fault| (fault.line, fault.column))
-        .collect();
+    let positions: Vec<_> = faults.iter().map(|fault| (fault.line, fault.column)).collect();
     assert!(positions.is_sorted(), "{positions:?}");
-    assert!(
-        faults
-            .iter()
-            .all(|fault| fault.line >= 1 && fault.column >= 1 && !fault.message.is_empty())
-    );
+    assert!(faults.iter().all(|fault| fault.line >= 1 && fault.column >= 1 && !fault.message.is_empty()));
     assert!(render_faults("manifest.yml", text, faults).len() >= faults.len());
 }
 
@@ -26,12 +19,7 @@ fn parse_and_check(text: &str) {
     if let Err(faults) = parse(text) {
         check_faults(text, &faults);
         // The gap between the checks and the reading; see `read`.
-        assert!(
-            faults
-                .iter()
-                .all(|fault| !fault.message.starts_with("expected ")),
-            "{faults:?}"
-        );
+        assert!(faults.iter().all(|fault| !fault.message.starts_with("expected ")), "{faults:?}");
     }
 }
 
@@ -96,19 +84,14 @@ proptest! {
 /// Mappings whose keys are known, in the order of [`put_unknown_key`].
 fn count_strict(value: &Value) -> usize {
     match value {
-        Value::Object(map) => {
-            1 + strict_entries(map)
-                .map(|(_, inner)| count_strict(inner))
-                .sum::<usize>()
-        }
+        Value::Object(map) => 1 + strict_entries(map).map(|(_, inner)| count_strict(inner)).sum::<usize>(),
         Value::Array(items) => items.iter().map(count_strict).sum(),
         _ => 0,
     }
 }
 
 fn strict_entries(map: &serde_json::Map<String, Value>) -> impl Iterator<Item = (&String, &Value)> {
-    map.iter()
-        .filter(|(key, _)| !matches!(key.as_str(), "env" | "tags" | "parameters"))
+    map.iter().filter(|(key, _)| !matches!(key.as_str(), "env" | "tags" | "parameters"))
 }
 
 /// Puts a key into the mapping that `count` mappings come before.

@@ -36,14 +36,8 @@ fn instance_type_values_are_range_checked() {
         ("health: {path: '/a b'}", "health.path"),
         ("health: {path: '/a#b'}", "health.path"),
         ("health: {path: /, interval: 0}", "health.interval"),
-        (
-            "health: {path: /, unhealthy_after: 0}",
-            "health.unhealthy_after",
-        ),
-        (
-            "health: {path: /, restart_after: -1}",
-            "health.restart_after",
-        ),
+        ("health: {path: /, unhealthy_after: 0}", "health.unhealthy_after"),
+        ("health: {path: /, restart_after: -1}", "health.restart_after"),
         ("stop: {signal: 15}", "stop.signal"),
         ("stop: {grace: -1s}", "stop.grace"),
         ("timeouts: {answer: 0}", "timeouts.answer"),
@@ -65,10 +59,7 @@ fn variables_and_scripts_are_validated() {
         ("env: {A-B: x}", "env.A-B"),
         ("env: {PORT: 1}", "env.PORT"),
         ("env: {PM_X: 1}", "env.PM_X"),
-        (
-            "startup: [{plugin: paasmaker.startup.shell, parameters: {commands: []}}]",
-            "startup[0].parameters.commands",
-        ),
+        ("startup: [{plugin: paasmaker.startup.shell, parameters: {commands: []}}]", "startup[0].parameters.commands"),
         (
             "startup: [{plugin: paasmaker.startup.shell, parameters: {commands: make}}]",
             "startup[0].parameters.commands",
@@ -83,47 +74,17 @@ fn variables_and_scripts_are_validated() {
 #[test]
 fn placement_and_crons_are_validated() {
     check_each(&[
-        (
-            "placement: {plugin: paasmaker.placement.default, parameters: {spread: rack}}",
-            "placement.parameters.spread",
-        ),
-        (
-            "placement: {plugin: paasmaker.placement.default, parameters: {zone: 'a b'}}",
-            "placement.parameters.zone",
-        ),
-        (
-            "placement: {plugin: paasmaker.placement.default, parameters: {tags: ssd}}",
-            "placement.parameters.tags",
-        ),
-        (
-            "crons: [{runspec: '*/0 * * * *', uri: /}]",
-            "crons[0].runspec",
-        ),
+        ("placement: {plugin: paasmaker.placement.default, parameters: {spread: rack}}", "placement.parameters.spread"),
+        ("placement: {plugin: paasmaker.placement.default, parameters: {zone: 'a b'}}", "placement.parameters.zone"),
+        ("placement: {plugin: paasmaker.placement.default, parameters: {tags: ssd}}", "placement.parameters.tags"),
+        ("crons: [{runspec: '*/0 * * * *', uri: /}]", "crons[0].runspec"),
         ("crons: [{runspec: '@daily', uri: tasks}]", "crons[0].uri"),
-        (
-            "crons: [{runspec: '@daily', uri: /, username: 'a:b'}]",
-            "crons[0].username",
-        ),
-        (
-            "crons: [{runspec: '@daily', uri: /, method: get}]",
-            "crons[0].method",
-        ),
-        (
-            "crons: [{runspec: '@daily', uri: /, timezone: Paris}]",
-            "crons[0].timezone",
-        ),
-        (
-            "crons: [{runspec: '@daily', uri: /, timeout: 25h}]",
-            "crons[0].timeout",
-        ),
-        (
-            "crons: [{runspec: '@daily', uri: /, missed: all}]",
-            "crons[0].missed",
-        ),
-        (
-            "crons: [{runspec: '@daily', uri: /, retries: 11}]",
-            "crons[0].retries",
-        ),
+        ("crons: [{runspec: '@daily', uri: /, username: 'a:b'}]", "crons[0].username"),
+        ("crons: [{runspec: '@daily', uri: /, method: get}]", "crons[0].method"),
+        ("crons: [{runspec: '@daily', uri: /, timezone: Paris}]", "crons[0].timezone"),
+        ("crons: [{runspec: '@daily', uri: /, timeout: 25h}]", "crons[0].timeout"),
+        ("crons: [{runspec: '@daily', uri: /, missed: all}]", "crons[0].missed"),
+        ("crons: [{runspec: '@daily', uri: /, retries: 11}]", "crons[0].retries"),
     ]);
 }
 
@@ -160,38 +121,20 @@ fn lists_are_bounded() {
     let many = |entry: &str, count: usize| vec![entry; count].join(", ");
     for (lines, path) in [
         (format!("hostnames: [{}]", many("a.b", 101)), "hostnames"),
+        (format!("crons: [{}]", many("{runspec: '@daily', uri: /}", 101)), "crons"),
         (
-            format!("crons: [{}]", many("{runspec: '@daily', uri: /}", 101)),
-            "crons",
-        ),
-        (
-            format!(
-                "startup: [{{plugin: paasmaker.startup.shell, parameters: {{commands: [{}]}}}}]",
-                many("a", 1001)
-            ),
+            format!("startup: [{{plugin: paasmaker.startup.shell, parameters: {{commands: [{}]}}}}]", many("a", 1001)),
             "startup[0].parameters.commands",
         ),
     ] {
-        check(
-            &instance(&lines),
-            &format!("instances[0].{path}"),
-            "at most",
-        );
+        check(&instance(&lines), &format!("instances[0].{path}"), "at most");
     }
     let variables: Vec<String> = (0..501).map(|index| format!("A{index}: 1")).collect();
-    check(
-        &application(&format!("env: {{{}}}", variables.join(", "))),
-        "application.env",
-        "at most 500",
-    );
+    check(&application(&format!("env: {{{}}}", variables.join(", "))), "application.env", "at most 500");
     let types = many("{name: a, runtime: {plugin: x, version: 1}}", 101);
     let text = document("").replace("instances: []", &format!("instances: [{types}]"));
     let faults = parse(&text).unwrap_err();
-    assert!(
-        faults
-            .iter()
-            .any(|fault| fault.path == "instances" && fault.message.contains("at most 100"))
-    );
+    assert!(faults.iter().any(|fault| fault.path == "instances" && fault.message.contains("at most 100")));
 }
 
 #[test]
@@ -201,8 +144,5 @@ fn very_long_error_list_is_truncated() {
     let faults = parse(&document(&keys)).unwrap_err();
 
     assert_eq!(faults.len(), 201);
-    assert_eq!(
-        faults.last().unwrap().message,
-        "no more than 200 faults are listed"
-    );
+    assert_eq!(faults.last().unwrap().message, "no more than 200 faults are listed");
 }

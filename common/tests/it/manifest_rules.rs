@@ -4,23 +4,15 @@ use common::manifest::parse;
 
 fn manifest(keys: &str) -> String {
     let runtime = "runtime: {plugin: paasmaker.runtime.shell, version: 1, parameters: {launch_command: serve}}";
-    format!(
-        "manifest: {{format: 1}}\napplication: {{name: shop}}\ninstances:\n  - {{name: web, {runtime}, {keys}}}\n"
-    )
+    format!("manifest: {{format: 1}}\napplication: {{name: shop}}\ninstances:\n  - {{name: web, {runtime}, {keys}}}\n")
 }
 
 #[test]
 fn invalid_rule_is_refused_with_the_reason() {
     for (keys, cause) in [
-        (
-            "routes: [{path: /api, to: api}]",
-            "there is no instance type",
-        ),
+        ("routes: [{path: /api, to: api}]", "there is no instance type"),
         ("routes: [{path: '/api/*', to: web}]", "without wildcards"),
-        (
-            "routes: [{path: /a/, to: web}], static: {/a: a}",
-            "already in use",
-        ),
+        ("routes: [{path: /a/, to: web}], static: {/a: a}", "already in use"),
         ("redirects: ['/* /index.html 200']", "serves a file"),
         ("redirects: ['/help/* /help/v2/:splat']", "without end"),
         ("redirects: \"/a /b\\n/c\"", "line 2"),
@@ -45,18 +37,9 @@ fn other_spellings_give_the_same_rules() {
     for (usual, other) in [
         ("limits: {requests: 600/m}", "limits: {requests: 600r/min}"),
         ("tcp: [993/tls]", "tcp: 993/TLS"),
-        (
-            "access: {networks: [10.0.0.0/8]}",
-            "access: {networks: 10.1.2.3/8}",
-        ),
-        (
-            "redirects: [/a /b, /c /d]",
-            "redirects: \"/a /b\\n/c /d\\n\"",
-        ),
+        ("access: {networks: [10.0.0.0/8]}", "access: {networks: 10.1.2.3/8}"),
+        ("redirects: [/a /b, /c /d]", "redirects: \"/a /b\\n/c /d\\n\""),
     ] {
-        assert_eq!(
-            parse(&manifest(usual)).unwrap(),
-            parse(&manifest(other)).unwrap()
-        );
+        assert_eq!(parse(&manifest(usual)).unwrap(), parse(&manifest(other)).unwrap());
     }
 }

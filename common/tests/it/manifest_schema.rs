@@ -24,31 +24,12 @@ fn violations(schema: &Value, value: &Value, path: &str) -> Vec<String> {
             "type" => expect(is_of_type(value, rule), keyword),
             "enum" => expect(rule.as_array().unwrap().contains(value), keyword),
             "const" => expect(rule == value, keyword),
-            "minimum" => expect(
-                value
-                    .as_f64()
-                    .is_none_or(|number| number >= rule.as_f64().unwrap()),
-                keyword,
-            ),
-            "maximum" => expect(
-                value
-                    .as_f64()
-                    .is_none_or(|number| number <= rule.as_f64().unwrap()),
-                keyword,
-            ),
-            "minItems" => expect(
-                length(value).is_none_or(|length| length >= rule.as_u64().unwrap()),
-                keyword,
-            ),
-            "maxItems" => expect(
-                length(value).is_none_or(|length| length <= rule.as_u64().unwrap()),
-                keyword,
-            ),
+            "minimum" => expect(value.as_f64().is_none_or(|number| number >= rule.as_f64().unwrap()), keyword),
+            "maximum" => expect(value.as_f64().is_none_or(|number| number <= rule.as_f64().unwrap()), keyword),
+            "minItems" => expect(length(value).is_none_or(|length| length >= rule.as_u64().unwrap()), keyword),
+            "maxItems" => expect(length(value).is_none_or(|length| length <= rule.as_u64().unwrap()), keyword),
             "anyOf" => expect(
-                rule.as_array()
-                    .unwrap()
-                    .iter()
-                    .any(|schema| violations(schema, value, path).is_empty()),
+                rule.as_array().unwrap().iter().any(|schema| violations(schema, value, path).is_empty()),
                 keyword,
             ),
             "required" => expect(has_all(value, rule), keyword),
@@ -69,12 +50,7 @@ fn inner_violations(schema: &Value, value: &Value, path: &str) -> Vec<String> {
     if let Some(map) = value.as_object() {
         found.extend(property_violations(schema, map, path));
     }
-    for case in schema
-        .get("allOf")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-    {
+    for case in schema.get("allOf").and_then(Value::as_array).into_iter().flatten() {
         if violations(&case["if"], value, path).is_empty() {
             found.extend(violations(&case["then"], value, path));
         }
@@ -87,10 +63,7 @@ fn property_violations(schema: &Value, map: &Map<String, Value>, path: &str) -> 
     let properties = schema.get("properties").and_then(Value::as_object);
     for (key, value) in map {
         let path = format!("{path}.{key}");
-        match (
-            properties.and_then(|properties| properties.get(key)),
-            schema.get("additionalProperties"),
-        ) {
+        match (properties.and_then(|properties| properties.get(key)), schema.get("additionalProperties")) {
             (Some(schema), _) => found.extend(violations(schema, value, &path)),
             (None, Some(Value::Bool(false))) => found.push(format!("{path}: additionalProperties")),
             (None, Some(schema @ Value::Object(_))) => {
@@ -123,10 +96,7 @@ fn has_all(value: &Value, keys: &Value) -> bool {
     let Some(map) = value.as_object() else {
         return true;
     };
-    keys.as_array()
-        .unwrap()
-        .iter()
-        .all(|key| map.contains_key(key.as_str().unwrap()))
+    keys.as_array().unwrap().iter().all(|key| map.contains_key(key.as_str().unwrap()))
 }
 
 fn length(value: &Value) -> Option<u64> {
@@ -136,10 +106,7 @@ fn length(value: &Value) -> Option<u64> {
 #[test]
 fn schema_accepts_every_sample() {
     for (name, text) in VALID {
-        assert_eq!(
-            violations(&schema(), &from_yaml(text), name),
-            Vec::<String>::new()
-        );
+        assert_eq!(violations(&schema(), &from_yaml(text), name), Vec::<String>::new());
     }
 }
 
@@ -155,22 +122,14 @@ fn schema_refuses_the_invalid_sample() {
         ".instances[1].quantity: minimum",
         ".instances[2].runtime: required",
     ] {
-        assert!(
-            found.iter().any(|found| found == expected),
-            "{expected}: {found:#?}"
-        );
+        assert!(found.iter().any(|found| found == expected), "{expected}: {found:#?}");
     }
 }
 
 #[test]
 fn every_key_is_described() {
     fn check(schema: &Value, path: &str) {
-        for (key, property) in schema
-            .get("properties")
-            .and_then(Value::as_object)
-            .into_iter()
-            .flatten()
-        {
+        for (key, property) in schema.get("properties").and_then(Value::as_object).into_iter().flatten() {
             let path = format!("{path}.{key}");
             let is_case = path.contains("then") || key == "plugin" || key == "parameters";
             assert!(is_case || property.get("description").is_some(), "{path}");
@@ -183,10 +142,7 @@ fn every_key_is_described() {
     let schema = schema();
 
     check(&schema, "");
-    assert_eq!(
-        schema["$schema"],
-        json!("https://json-schema.org/draft/2020-12/schema")
-    );
+    assert_eq!(schema["$schema"], json!("https://json-schema.org/draft/2020-12/schema"));
 }
 
 #[test]
@@ -194,21 +150,9 @@ fn schema_is_as_strict_as_the_parser_about_keys() {
     let document = |application: Value, instance: Value| json!({"manifest": {"format": 1}, "application": application, "instances": [instance]});
     let runtime = json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": "a"}});
     for (manifest, is_valid) in [
-        (
-            document(
-                json!({"name": "a"}),
-                json!({"name": "w", "runtime": runtime}),
-            ),
-            true,
-        ),
+        (document(json!({"name": "a"}), json!({"name": "w", "runtime": runtime})), true),
         (document(json!({"name": "a"}), json!({"name": "w"})), false),
-        (
-            document(
-                json!({"name": "a", "tag": {}}),
-                json!({"name": "w", "runtime": runtime}),
-            ),
-            false,
-        ),
+        (document(json!({"name": "a", "tag": {}}), json!({"name": "w", "runtime": runtime})), false),
         (
             document(
                 json!({"name": "a"}),
@@ -230,20 +174,10 @@ fn schema_is_as_strict_as_the_parser_about_keys() {
             ),
             true,
         ),
-        (
-            document(
-                json!({"name": "a"}),
-                json!({"name": "w", "runtime": runtime, "health": {"interval": 1}}),
-            ),
-            false,
-        ),
+        (document(json!({"name": "a"}), json!({"name": "w", "runtime": runtime, "health": {"interval": 1}})), false),
     ] {
         assert_eq!(parse(&manifest.to_string()).is_ok(), is_valid, "{manifest}");
-        assert_eq!(
-            violations(&schema(), &manifest, "").is_empty(),
-            is_valid,
-            "{manifest}"
-        );
+        assert_eq!(violations(&schema(), &manifest, "").is_empty(), is_valid, "{manifest}");
     }
 }
 

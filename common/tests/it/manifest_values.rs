@@ -1,8 +1,8 @@
 //! What a manifest says once it is read: defaults, texts as written, units.
 
 use common::application::{
-    CronMethod, HealthSpec, MissedPolicy, Overlap, PlacementSpec, Program, RuntimeSpec,
-    ShellScript, StopSignal, StopSpec, TimeoutsSpec,
+    CronMethod, HealthSpec, MissedPolicy, Overlap, PlacementSpec, Program, RuntimeSpec, ShellScript, StopSignal,
+    StopSpec, TimeoutsSpec,
 };
 use common::id::PluginName;
 use common::time::Span;
@@ -14,9 +14,7 @@ use crate::samples::{GUESTBOOK, HELLO, application, document, instance, shell, s
 fn omitted_keys_get_their_defaults() {
     let spec = spec(&instance(""));
 
-    let [web] = spec.instance_types.as_slice() else {
-        panic!("{spec:?}")
-    };
+    let [web] = spec.instance_types.as_slice() else { panic!("{spec:?}") };
     assert_eq!(web.quantity, 1);
     assert_eq!(web.start_timeout, Span::seconds(20));
     assert_eq!(web.standalone_wait, Span::seconds(5));
@@ -31,13 +29,9 @@ fn omitted_keys_get_their_defaults() {
 
 #[test]
 fn cron_has_its_defaults() {
-    let spec = spec(&instance(
-        "crons: [{runspec: '@daily', uri: '/tasks/clean?all=1'}]",
-    ));
+    let spec = spec(&instance("crons: [{runspec: '@daily', uri: '/tasks/clean?all=1'}]"));
 
-    let [cron] = spec.instance_types[0].crons.as_slice() else {
-        panic!("{spec:?}")
-    };
+    let [cron] = spec.instance_types[0].crons.as_slice() else { panic!("{spec:?}") };
     assert_eq!(cron.name.as_str(), "/tasks/clean?all=1");
     assert_eq!(cron.uri, "/tasks/clean?all=1");
     assert_eq!(cron.runspec.as_str(), "@daily");
@@ -64,10 +58,7 @@ crons:
 
     let crons = &spec.instance_types[0].crons;
     let names: Vec<&str> = crons.iter().map(|cron| cron.name.as_str()).collect();
-    assert_eq!(
-        names,
-        ["./manage.py clearsessions", "./manage.py clearsessions#2"]
-    );
+    assert_eq!(names, ["./manage.py clearsessions", "./manage.py clearsessions#2"]);
     let command = crons[0].command.as_deref();
     assert_eq!(command, Some("./manage.py clearsessions"));
     assert_eq!(crons[0].uri, "");
@@ -85,10 +76,7 @@ fn every_cron_field_is_parsed() {
     assert_eq!(cron.name.as_str(), "clean up");
     assert_eq!(cron.runspec.as_str(), "0 9 * * mon-fri");
     assert_eq!(cron.username.as_deref(), Some("me"));
-    assert_eq!(
-        cron.password.as_ref().map(|password| password.reveal()),
-        Some("open: sesame")
-    );
+    assert_eq!(cron.password.as_ref().map(|password| password.reveal()), Some("open: sesame"));
     assert_eq!(cron.method, CronMethod::Post);
     assert_eq!(cron.timezone.as_str(), "Europe/Berlin");
     assert_eq!(cron.timeout, Span::seconds(90));
@@ -110,29 +98,14 @@ fn unnamed_crons_get_distinct_names() {
   - {{runspec: '@daily', uri: {long}}}"
     )));
 
-    let names: Vec<&str> = spec.instance_types[0]
-        .crons
-        .iter()
-        .map(|cron| cron.name.as_str())
-        .collect();
+    let names: Vec<&str> = spec.instance_types[0].crons.iter().map(|cron| cron.name.as_str()).collect();
     let truncated = &long[..248];
-    assert_eq!(
-        names,
-        [
-            "/clean",
-            "/clean#3",
-            "/clean#2",
-            truncated,
-            &format!("{truncated}#2")
-        ]
-    );
+    assert_eq!(names, ["/clean", "/clean#3", "/clean#2", truncated, &format!("{truncated}#2")]);
 }
 
 #[test]
 fn standalone_type_has_no_crons() {
-    let spec = spec(&instance(
-        "standalone: true\ncrons: [{runspec: '@daily', uri: /}]",
-    ));
+    let spec = spec(&instance("standalone: true\ncrons: [{runspec: '@daily', uri: /}]"));
 
     assert_eq!(spec.instance_types[0].crons, []);
 }
@@ -145,10 +118,7 @@ fn timeouts_are_not_serialized_unless_set() {
     assert!(!serde_json::to_string(&plain).unwrap().contains("timeouts"));
     assert_eq!(
         timed.instance_types[0].timeouts,
-        TimeoutsSpec {
-            answer: Some(Span::seconds(300)),
-            idle: Some(Span::seconds(90)),
-        }
+        TimeoutsSpec { answer: Some(Span::seconds(300)), idle: Some(Span::seconds(90)) }
     );
 }
 
@@ -171,27 +141,10 @@ startup:
     let web = spec.instance_types.first().unwrap();
     assert_eq!(web.quantity, 0);
     assert!(web.exclusive);
-    let hostnames: Vec<&str> = web
-        .hostnames
-        .iter()
-        .map(|hostname| hostname.as_str())
-        .collect();
+    let hostnames: Vec<&str> = web.hostnames.iter().map(|hostname| hostname.as_str()).collect();
     assert_eq!(hostnames, ["www.example.com", "*.example.org"]);
-    let env: Vec<(&str, &str)> = web
-        .env
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()))
-        .collect();
-    assert_eq!(
-        env,
-        [
-            ("DEBUG", "true"),
-            ("EMPTY", ""),
-            ("NAME", "a=b"),
-            ("RATE", "1.50"),
-            ("WORKERS", "4")
-        ]
-    );
+    let env: Vec<(&str, &str)> = web.env.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    assert_eq!(env, [("DEBUG", "true"), ("EMPTY", ""), ("NAME", "a=b"), ("RATE", "1.50"), ("WORKERS", "4")]);
     assert_eq!(
         web.health,
         Some(HealthSpec {
@@ -202,58 +155,27 @@ startup:
             restart_after: 30,
         })
     );
-    assert_eq!(
-        web.stop,
-        StopSpec {
-            signal: StopSignal::Usr1,
-            grace: Span::seconds(60)
-        }
-    );
+    assert_eq!(web.stop, StopSpec { signal: StopSignal::Usr1, grace: Span::seconds(60) });
     assert_eq!(web.placement.tags.get("cores"), Some(&json!(8)));
     assert_eq!(web.placement.zone.as_deref(), Some("eu-1"));
     assert!(web.placement.spread_zones);
-    let scripts: Vec<Vec<String>> = web
-        .startup
-        .iter()
-        .map(|script| script.commands.clone())
-        .collect();
-    assert_eq!(
-        scripts,
-        [
-            vec!["one".to_owned(), "two".to_owned()],
-            vec!["3".to_owned()]
-        ]
-    );
+    let scripts: Vec<Vec<String>> = web.startup.iter().map(|script| script.commands.clone()).collect();
+    assert_eq!(scripts, [vec!["one".to_owned(), "two".to_owned()], vec!["3".to_owned()]]);
 }
 
 #[test]
 fn versions_are_read_as_they_were_written() {
-    for version in [
-        "1",
-        "5.4",
-        "5.40",
-        "1.9.3",
-        "1.10",
-        "0x10",
-        "v0.8",
-        "1.9.3-p327",
-        "2e5",
-    ] {
+    for version in ["1", "5.4", "5.40", "1.9.3", "1.10", "0x10", "v0.8", "1.9.3-p327", "2e5"] {
         let text = instance("").replace("version: 1", &format!("version: {version}"));
         let spec = spec(&text);
-        assert_eq!(
-            spec.instance_types.first().unwrap().runtime.version,
-            version
-        );
+        assert_eq!(spec.instance_types.first().unwrap().runtime.version, version);
     }
 }
 
 #[test]
 fn type_variables_win_over_those_of_the_application() {
-    let text = instance("env: {A: type, C: type}").replace(
-        "name: a}",
-        "name: a, env: {A: application, B: application}}",
-    );
+    let text =
+        instance("env: {A: type, C: type}").replace("name: a}", "name: a, env: {A: application, B: application}}");
 
     let env = &spec(&text).instance_types.first().unwrap().env.clone();
 
@@ -264,9 +186,8 @@ fn type_variables_win_over_those_of_the_application() {
 
 #[test]
 fn unknown_runtimes_are_kept_as_unsupported() {
-    let text = shell("{document_root: public}")
-        .replace("runtime.shell", "runtime.tcl")
-        .replace("version: 1", "version: 8.6");
+    let text =
+        shell("{document_root: public}").replace("runtime.shell", "runtime.tcl").replace("version: 1", "version: 8.6");
 
     let runtime = spec(&text).instance_types.first().unwrap().runtime.clone();
 
@@ -297,10 +218,7 @@ fn prepare_is_read_with_the_environment_of_its_runtime() {
 
     assert_eq!(prepare.runtime.unwrap().program, Program::Environment);
     assert_eq!(prepare.scripts.len(), 1);
-    assert_eq!(
-        prepare.env.get("GREETING").map(String::as_str),
-        Some("Welcome")
-    );
+    assert_eq!(prepare.env.get("GREETING").map(String::as_str), Some("Welcome"));
 }
 
 #[test]
@@ -316,24 +234,14 @@ fn prepare_without_commands_is_none() {
     let none = "prepare: {runtime: {plugin: null}, commands: [{plugin: paasmaker.prepare.shell, parameters: {commands: [a]}}]}";
     let prepare = spec(&application(none)).prepare.unwrap();
     assert_eq!(prepare.runtime, None);
-    assert_eq!(
-        prepare.scripts,
-        [ShellScript {
-            commands: vec!["a".to_owned()]
-        }]
-    );
+    assert_eq!(prepare.scripts, [ShellScript { commands: vec!["a".to_owned()] }]);
 }
 
 #[test]
 fn static_site_is_read() {
     let runtime = spec(HELLO).instance_types.first().unwrap().runtime.clone();
 
-    assert_eq!(
-        runtime.program,
-        Program::Static {
-            document_root: "site".to_owned()
-        }
-    );
+    assert_eq!(runtime.program, Program::Static { document_root: "site".to_owned() });
 }
 
 #[test]
@@ -380,14 +288,9 @@ instances:
 
 #[test]
 fn block_scalars_and_tags_of_yaml_are_text() {
-    let text = application(
-        "env:\n  FOLDED: >\n    a\n    b\n  LITERAL: |-\n    a\n    b\n  TAGGED: !!str 1.0",
-    );
+    let text = application("env:\n  FOLDED: >\n    a\n    b\n  LITERAL: |-\n    a\n    b\n  TAGGED: !!str 1.0");
 
-    let prepared = text.replace(
-        "instances: []",
-        "instances: [{name: w, runtime: {plugin: x, version: !!str 1}}]",
-    );
+    let prepared = text.replace("instances: []", "instances: [{name: w, runtime: {plugin: x, version: !!str 1}}]");
     let env = spec(&prepared).instance_types.first().unwrap().env.clone();
 
     assert_eq!(env.get("FOLDED").map(String::as_str), Some("a b\n"));

@@ -37,10 +37,7 @@ instances:
 
 /// A manifest of no types; `lines` are further keys of the application.
 pub(crate) fn application(lines: &str) -> String {
-    format!(
-        "manifest: {{format: 1}}\ninstances: []\napplication:\n  name: a\n{}",
-        indented(lines, 2)
-    )
+    format!("manifest: {{format: 1}}\ninstances: []\napplication:\n  name: a\n{}", indented(lines, 2))
 }
 
 /// A manifest of no types; `lines` are further keys of the document.
@@ -62,10 +59,7 @@ pub(crate) fn spec(text: &str) -> VersionSpec {
 }
 
 fn indented(lines: &str, columns: usize) -> String {
-    lines
-        .lines()
-        .map(|line| format!("{}{line}\n", " ".repeat(columns)))
-        .collect()
+    lines.lines().map(|line| format!("{}{line}\n", " ".repeat(columns))).collect()
 }
 
 #[test]

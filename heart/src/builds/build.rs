@@ -53,10 +53,7 @@ use output::Forwarder;
 pub(crate) const NO_INSTANCE: InstanceId = InstanceId(0);
 
 /// How much output may wait on disk for a slow pacemaker. Older output is dropped, and a line says so.
-const LOG_LIMITS: LogLimits = LogLimits {
-    segment_bytes: 8 << 20,
-    segments: 4,
-};
+const LOG_LIMITS: LogLimits = LogLimits { segment_bytes: 8 << 20, segments: 4 };
 
 /// True if the build has ended.
 pub(crate) const fn is_final(state: &BuildState) -> bool {
@@ -80,9 +77,7 @@ impl Executor {
                     BuildState::Failed { failure }
                 }
             };
-            executor
-                .send_event(Event::BuildChanged { job, state })
-                .await;
+            executor.send_event(Event::BuildChanged { job, state }).await;
         });
     }
 }
@@ -104,8 +99,7 @@ impl Shared {
             None => {}
         }
         let job = assigned.job;
-        let on_wait =
-            |others: Vec<JobId>| self.write_to_log(job, 0, waiting_for_builds("its node", &others));
+        let on_wait = |others: Vec<JobId>| self.write_to_log(job, 0, waiting_for_builds("its node", &others));
         let _permit = tokio::select! {
             turn = self.builds.acquire(job, on_wait) => turn,
             () = cancelled.cancelled() => return Err(aborted()),
@@ -128,19 +122,14 @@ impl Shared {
             let cache = self.cache(assigned.subject.application_id, None)?;
             blocking(move || cache.clear()).await?;
         }
-        let (assigned, _toolchains) =
-            &Box::pin(self.add_toolchains(assigned, directory, cancelled)).await?;
-        self.install_packages(assigned, directory, cancelled)
-            .await?;
-        let mut logged = self
-            .run_commands(assigned, directory, cancelled)
-            .await
-            .map_err(|mut failure| {
-                if let Some(reason) = diagnosis::reason(&failure.output_tail) {
-                    failure.message = format!("{}: {reason}", failure.message);
-                }
-                failure
-            })?;
+        let (assigned, _toolchains) = &Box::pin(self.add_toolchains(assigned, directory, cancelled)).await?;
+        self.install_packages(assigned, directory, cancelled).await?;
+        let mut logged = self.run_commands(assigned, directory, cancelled).await.map_err(|mut failure| {
+            if let Some(reason) = diagnosis::reason(&failure.output_tail) {
+                failure.message = format!("{}: {reason}", failure.message);
+            }
+            failure
+        })?;
         if !assigned.images.is_empty() {
             logged = Box::pin(self.add_images(assigned, directory, cancelled)).await?;
         }
@@ -191,11 +180,7 @@ impl Shared {
         let directory = directory.clone();
         let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         let (planner, subject) = (Arc::clone(&self.planner), assigned.subject.clone());
-        let image = assigned
-            .runtime
-            .as_ref()
-            .and_then(RuntimeSpec::image)
-            .cloned();
+        let image = assigned.runtime.as_ref().and_then(RuntimeSpec::image).cloned();
         let work_dir = directory.clone();
         blocking(move || {
             remove_if_present(work_dir.root())?;
@@ -204,8 +189,7 @@ impl Shared {
         .await?;
         host::spawn_blocking(move || {
             let Some(lease) = lease else {
-                return std::fs::create_dir_all(&target)
-                    .map_err(|error| failure_of(FailureCode::Disk, &error));
+                return std::fs::create_dir_all(&target).map_err(|error| failure_of(FailureCode::Disk, &error));
             };
             lease.save_config(image.as_ref(), &directory)?;
             lease.lay_out(image.as_ref(), &target, &subject, owner)
@@ -215,11 +199,7 @@ impl Shared {
     }
 
     /// The cache for a build; none for commands that make no package.
-    fn cache_of(
-        &self,
-        assigned: &AssignedBuild,
-        user: Option<u32>,
-    ) -> Result<Option<Cache>, Failure> {
+    fn cache_of(&self, assigned: &AssignedBuild, user: Option<u32>) -> Result<Option<Cache>, Failure> {
         if assigned.is_release || assigned.run.is_some() {
             return Ok(None);
         }
@@ -227,15 +207,9 @@ impl Shared {
     }
 
     /// The application's cache on this node, which can be deleted at any time.
-    pub(crate) fn cache(
-        &self,
-        application: ApplicationId,
-        user: Option<u32>,
-    ) -> Result<Cache, Failure> {
+    pub(crate) fn cache(&self, application: ApplicationId, user: Option<u32>) -> Result<Cache, Failure> {
         let cache = Cache(self.directories.cache(application));
-        cache
-            .create(user)
-            .map_err(disk_failure("create the build cache"))?;
+        cache.create(user).map_err(disk_failure("create the build cache"))?;
         Ok(cache)
     }
 
@@ -293,22 +267,14 @@ impl Shared {
             sandbox.kept = kept_mounts;
         }
         let process = contained(assigned, directory);
-        let image = self
-            .containerize(&process, scripts.sandbox.as_mut(), &mut scripts.environment)
-            .await?;
-        scripts
-            .environment
-            .retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
+        let image = self.containerize(&process, scripts.sandbox.as_mut(), &mut scripts.environment).await?;
+        scripts.environment.retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
         let program = image.map(|image| {
             scripts.directory = image.directory;
             image.arguments
         });
         let (commands, arguments) = with_run(assigned, program)?;
-        let scripts = Scripts {
-            scripts: &commands,
-            arguments,
-            ..scripts
-        };
+        let scripts = Scripts { scripts: &commands, arguments, ..scripts };
         let outcome = self.show(assigned, directory, &scripts, cancelled).await;
         if let Some(cache) = cache
             && let Err(failure) = blocking(move || cache.prune()).await
@@ -327,8 +293,7 @@ impl Shared {
         let home = self.planner.home(assigned.home.as_deref());
         let paths = ProcessPaths::of(home, directory);
         let mut environment = environment::for_build(assigned, &self.node_tags, &paths);
-        environment
-            .retain(|name, _| !name.starts_with(common::application::image::REGISTRY_PREFIX));
+        environment.retain(|name, _| !name.starts_with(common::application::image::REGISTRY_PREFIX));
         if let Some(runtime) = &assigned.runtime {
             NodeRuntime::of(runtime)?.add_to(&mut environment, directory, home.is_some())?;
         } else {
@@ -340,8 +305,7 @@ impl Shared {
             directory: self.directories.data(assigned.subject.application_id),
             names: &assigned.directories,
         };
-        data.create(user)
-            .map_err(disk_failure("create the application's directories"))?;
+        data.create(user).map_err(disk_failure("create the application's directories"))?;
         if home.is_none() {
             data.use_host_paths(&mut environment);
             shared_directories::use_host_paths(shared, &mut environment);
@@ -401,8 +365,7 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<u64, Failure> {
         let finished = CancellationToken::new();
-        let forwarder =
-            Forwarder::new(self.client.clone(), assigned.job, directory.log()).skipping_earlier();
+        let forwarder = Forwarder::new(self.client.clone(), assigned.job, directory.log()).skipping_earlier();
         // The log may have the output of the build, or say that it waited.
         let forwarding = async { forwarder.appending().await.run(finished.clone()).await };
         let running = async {
@@ -435,18 +398,11 @@ impl Shared {
 }
 
 const fn rank_of(assigned: &AssignedBuild) -> MemoryRank {
-    if assigned.is_release || assigned.run.is_some() {
-        MemoryRank::Application
-    } else {
-        MemoryRank::Build
-    }
+    if assigned.is_release || assigned.run.is_some() { MemoryRank::Application } else { MemoryRank::Build }
 }
 
 /// A build or a command, as far as its image and its network are concerned.
-fn contained<'a>(
-    assigned: &'a AssignedBuild,
-    directory: &'a WorkDirectory,
-) -> ContainedProcess<'a> {
+fn contained<'a>(assigned: &'a AssignedBuild, directory: &'a WorkDirectory) -> ContainedProcess<'a> {
     ContainedProcess {
         runtime: assigned.runtime.as_ref(),
         network: assigned.network.as_ref(),
@@ -470,46 +426,28 @@ fn with_run(
     let mut scripts = assigned.scripts.clone();
     // The scripts of a one-off command are startup commands, which run as they do for an instance.
     if assigned.run.is_none() {
-        for script in scripts
-            .iter_mut()
-            .filter(|script| !script.commands.is_empty())
-        {
+        for script in scripts.iter_mut().filter(|script| !script.commands.is_empty()) {
             let text = script.commands.join("\n");
             script.commands.clear();
             if !assigned.is_release {
                 script.commands.push(super::cache::COMMAND.to_owned());
-                script.commands.extend(
-                    text.starts_with(FETCH_COMMAND)
-                        .then(runtimes::fetch_command),
-                );
+                script.commands.extend(text.starts_with(FETCH_COMMAND).then(runtimes::fetch_command));
             }
             script.commands.push(check_and_lists(&text));
         }
     }
     let command = assigned.run.as_ref().and_then(|run| run.command.as_ref());
-    let words = match (
-        command,
-        assigned.runtime.as_ref().map(|runtime| &runtime.program),
-    ) {
-        (Some(command), _) => serde_json::from_str(command.reveal())
-            .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?,
-        _ if !assigned.is_release
-            || scripts
-                .pop_if(|script| script.commands.is_empty())
-                .is_none() =>
-        {
+    let words = match (command, assigned.runtime.as_ref().map(|runtime| &runtime.program)) {
+        (Some(command), _) => {
+            serde_json::from_str(command.reveal()).map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
+        }
+        _ if !assigned.is_release || scripts.pop_if(|script| script.commands.is_empty()).is_none() => {
             return Ok((scripts, Vec::new()));
         }
-        (None, Some(Program::Command { launch_command })) => {
-            common::launch::arguments(launch_command, None)
-                .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
-        }
-        (None, _) => image_command.ok_or_else(|| {
-            failure(
-                FailureCode::LaunchFailed,
-                "the type under `release` has no program",
-            )
-        })?,
+        (None, Some(Program::Command { launch_command })) => common::launch::arguments(launch_command, None)
+            .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?,
+        (None, _) => image_command
+            .ok_or_else(|| failure(FailureCode::LaunchFailed, "the type under `release` has no program"))?,
     };
     scripts.push(ShellScript::single(EXECUTE));
     Ok((scripts, words))
@@ -517,12 +455,9 @@ fn with_run(
 
 /// Packs the result of the commands, with modes and times, because compiled files contain the times of their sources.
 async fn pack(code: PathBuf, file: PathBuf) -> Result<Packed, Failure> {
-    let packed = host::spawn_blocking(move || {
-        Contents::from_build(&code).and_then(|contents| contents.pack(&file, &|_| {}))
-    });
-    let packed = packed
-        .await
-        .map_err(|error| failure_of(FailureCode::Disk, &error))?;
+    let packed =
+        host::spawn_blocking(move || Contents::from_build(&code).and_then(|contents| contents.pack(&file, &|_| {})));
+    let packed = packed.await.map_err(|error| failure_of(FailureCode::Disk, &error))?;
     packed.map_err(|error| {
         let code = match PackError::exceeds_limit(&error) {
             true => FailureCode::PackageRefused,
@@ -544,10 +479,6 @@ fn aborted() -> Failure {
     failure(FailureCode::Aborted, "the build was canceled")
 }
 
-async fn blocking(
-    work: impl FnOnce() -> std::io::Result<()> + Send + 'static,
-) -> Result<(), Failure> {
-    host::blocking(work)
-        .await
-        .map_err(disk_failure("create or remove the build's directory"))
+async fn blocking(work: impl FnOnce() -> std::io::Result<()> + Send + 'static) -> Result<(), Failure> {
+    host::blocking(work).await.map_err(disk_failure("create or remove the build's directory"))
 }

@@ -23,11 +23,8 @@ pub(super) const COMMAND: &str = concat!(include_str!("cached.sh"), include_str!
 /// installs.
 const MAX_BYTES: u64 = 5_000_000_000;
 /// The variables and directories of tools that ignore `XDG_CACHE_HOME`.
-const OTHERS: [(&str, &str); 3] = [
-    ("npm_config_cache", "npm"),
-    ("BUNDLE_USER_CACHE", "bundle"),
-    ("GOMODCACHE", "go-modules"),
-];
+const OTHERS: [(&str, &str); 3] =
+    [("npm_config_cache", "npm"), ("BUNDLE_USER_CACHE", "bundle"), ("GOMODCACHE", "go-modules")];
 /// Turns off progress bars and update notices, but not the log of what tools do.
 const QUIET_ENV: [(&str, &str); 4] = [
     ("PIP_PROGRESS_BAR", "off"),
@@ -60,11 +57,7 @@ impl Cache {
 
     /// Sets the variables that make common tools use the cache, unless the application sets them.
     pub(crate) fn show(&self, environment: &mut BTreeMap<String, String>, has_sandbox: bool) {
-        let cache_dir = if has_sandbox {
-            Path::new(SANDBOX_PATH)
-        } else {
-            &self.0
-        };
+        let cache_dir = if has_sandbox { Path::new(SANDBOX_PATH) } else { &self.0 };
         let all = [("XDG_CACHE_HOME", "")].into_iter().chain(OTHERS);
         for (name, directory) in all {
             let path = cache_dir.join(directory).to_string_lossy().into_owned();
@@ -81,19 +74,9 @@ impl Cache {
     /// Clears the cache if it is too large, which takes a walk through all its files. While the disk has room, the
     /// layers of Dockerfiles get as much extra space as pulled layers.
     pub(super) fn prune(&self) -> io::Result<()> {
-        let has_images = ["buildkit", "buildah"]
-            .iter()
-            .any(|builder| self.0.join(builder).exists());
-        let images = if has_images && disk_fill(&self.0).excess() == 0 {
-            layers::max_bytes(&self.0)
-        } else {
-            0
-        };
-        if host::directory_size(&self.0) > MAX_BYTES + images {
-            discard(&self.0)
-        } else {
-            Ok(())
-        }
+        let has_images = ["buildkit", "buildah"].iter().any(|builder| self.0.join(builder).exists());
+        let images = if has_images && disk_fill(&self.0).excess() == 0 { layers::max_bytes(&self.0) } else { 0 };
+        if host::directory_size(&self.0) > MAX_BYTES + images { discard(&self.0) } else { Ok(()) }
     }
 
     /// Removes what builds have cached. The objects of `git push` stay, because one may be waiting for this build.
@@ -106,9 +89,7 @@ impl Cache {
                 trash.extend(move_aside(&entry.path())?);
             }
         }
-        trash
-            .iter()
-            .try_for_each(|path| host::remove_if_present(path))
+        trash.iter().try_for_each(|path| host::remove_if_present(path))
     }
 }
 

@@ -24,10 +24,7 @@ pub(crate) struct BuildPermit<'queue> {
 impl BuildQueue {
     /// A queue that runs at least one build: it may have been assigned before the node was excluded from builds.
     pub(crate) fn new(concurrency: u16) -> Self {
-        Self {
-            permits: Semaphore::new(usize::from(concurrency.max(1))),
-            running: Mutex::default(),
-        }
+        Self { permits: Semaphore::new(usize::from(concurrency.max(1))), running: Mutex::default() }
     }
 
     /// Waits for a job's turn. If that takes time, `on_wait` gets the jobs that are being built.
@@ -44,11 +41,7 @@ impl BuildQueue {
             permit.expect("the semaphore is never closed")
         };
         self.running.lock().insert(job);
-        BuildPermit {
-            queue: self,
-            job,
-            _permit: permit,
-        }
+        BuildPermit { queue: self, job, _permit: permit }
     }
 }
 

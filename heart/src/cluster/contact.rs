@@ -70,15 +70,9 @@ pub(crate) struct ContactTimes {
 impl Contact {
     /// The state of a heart that is starting; `until` is left from the heart before it.
     pub(crate) fn new(until: Moment) -> Self {
-        let last_contact = ContactTimes {
-            until,
-            ..ContactTimes::default()
-        };
+        let last_contact = ContactTimes { until, ..ContactTimes::default() };
         Self {
-            state: Mutex::new(ContactState {
-                last_contact,
-                ..ContactState::default()
-            }),
+            state: Mutex::new(ContactState { last_contact, ..ContactState::default() }),
             reconnected: Notify::new(),
             confirm: Notify::new(),
         }
@@ -135,11 +129,7 @@ impl Contact {
 
 /// The node's TTL: that of the cluster (`cluster_ttl`), or else the configured one (`configured`).
 pub(crate) fn node_ttl(cluster_ttl: Span, configured: Span) -> Span {
-    if cluster_ttl == Span(0) {
-        configured
-    } else {
-        cluster_ttl
-    }
+    if cluster_ttl == Span(0) { configured } else { cluster_ttl }
 }
 
 /// Decides whether exclusive instances may run. Pure: the time is an argument.
@@ -155,16 +145,8 @@ pub(crate) struct FenceRule {
 impl FenceRule {
     /// The rule of a node. It is not needed if no other node can start its instances.
     pub(crate) fn new(is_needed: bool) -> Self {
-        let fence = if is_needed {
-            Fence::Unconfirmed
-        } else {
-            Fence::Open
-        };
-        Self {
-            is_needed,
-            fence,
-            lost_at: Moment(0),
-        }
+        let fence = if is_needed { Fence::Unconfirmed } else { Fence::Open };
+        Self { is_needed, fence, lost_at: Moment(0) }
     }
 
     /// The state of the fence at `now`.
@@ -175,9 +157,7 @@ impl FenceRule {
         self.fence = if now > last_contact.until {
             self.lost_at = now;
             Fence::Closed
-        } else if self.fence == Fence::Open
-            || last_contact.confirmed.is_some_and(|at| at >= self.lost_at)
-        {
+        } else if self.fence == Fence::Open || last_contact.confirmed.is_some_and(|at| at >= self.lost_at) {
             Fence::Open
         } else {
             Fence::Unconfirmed
@@ -212,22 +192,10 @@ mod tests {
     fn node_cut_off_for_the_ttl_is_fenced_until_confirmed() {
         let mut rule = FenceRule::new(true);
 
-        assert_eq!(
-            rule.evaluate(last_contact(0, None), Moment(10)),
-            Fence::Unconfirmed
-        );
-        assert_eq!(
-            rule.evaluate(last_contact(0, Some(5)), Moment(20)),
-            Fence::Open
-        );
-        assert_eq!(
-            rule.evaluate(last_contact(0, Some(5)), Moment(3000)),
-            Fence::Open
-        );
-        assert_eq!(
-            rule.evaluate(last_contact(0, Some(5)), Moment(3001)),
-            Fence::Closed
-        );
+        assert_eq!(rule.evaluate(last_contact(0, None), Moment(10)), Fence::Unconfirmed);
+        assert_eq!(rule.evaluate(last_contact(0, Some(5)), Moment(20)), Fence::Open);
+        assert_eq!(rule.evaluate(last_contact(0, Some(5)), Moment(3000)), Fence::Open);
+        assert_eq!(rule.evaluate(last_contact(0, Some(5)), Moment(3001)), Fence::Closed);
 
         // A pacemaker responds again, but the assignment may be outdated.
         let reconnected = last_contact(3900, Some(5));
@@ -252,10 +220,7 @@ mod tests {
     fn node_that_cannot_be_replaced_is_never_fenced() {
         let mut rule = FenceRule::new(false);
 
-        assert_eq!(
-            rule.evaluate(ContactTimes::default(), Moment(u64::MAX)),
-            Fence::Open
-        );
+        assert_eq!(rule.evaluate(ContactTimes::default(), Moment(u64::MAX)), Fence::Open);
         assert_eq!(rule.deadline(ContactTimes::default()), None);
     }
 
@@ -272,10 +237,7 @@ mod tests {
         contact.record_acknowledged(Moment(4100), Span(3000));
         assert!(is_woken().await);
 
-        assert_eq!(
-            contact.evaluate(&mut rule, Moment(4200)),
-            Fence::Unconfirmed
-        );
+        assert_eq!(contact.evaluate(&mut rule, Moment(4200)), Fence::Unconfirmed);
         contact.record_confirmed(Moment(4300));
         assert!(is_woken().await);
 

@@ -46,11 +46,7 @@ impl Follower {
         let mut store = AssignmentStore::new(path, Arc::clone(&self.key), current);
         let mut removal = Removal::default();
         loop {
-            let after = if is_confirmed {
-                self.generation()
-            } else {
-                Generation(0)
-            };
+            let after = if is_confirmed { self.generation() } else { Generation(0) };
             let sent = self.context.clock.now();
             let answer = tokio::select! {
                 () = self.context.shutdown.cancelled() => return,
@@ -65,11 +61,9 @@ impl Follower {
             }
             let problem = match answer {
                 Ok(None) => None,
-                Ok(Some(assignment)) => self
-                    .apply(assignment, &mut store)
-                    .await
-                    .err()
-                    .map(|refusal| refusal.to_string()),
+                Ok(Some(assignment)) => {
+                    self.apply(assignment, &mut store).await.err().map(|refusal| refusal.to_string())
+                }
                 Err(error) => Some(error_chain(&error)),
             };
             match problem {
@@ -85,22 +79,12 @@ impl Follower {
                 }
                 Some(reason) => {
                     if backoff.is_fresh() {
-                        tracing::warn!(
-                            reason,
-                            "could not get an assignment from any pacemaker: retrying"
-                        );
+                        tracing::warn!(reason, "could not get an assignment from any pacemaker: retrying");
                     }
                     is_confirmed = false;
                     let is_removed = removal.is_reported() && self.context.contact.is_removed();
-                    let delay = if is_removed {
-                        REMOVED_DELAY
-                    } else {
-                        backoff.next_wait()
-                    };
-                    if tokio::time::timeout(delay, self.context.shutdown.cancelled())
-                        .await
-                        .is_ok()
-                    {
+                    let delay = if is_removed { REMOVED_DELAY } else { backoff.next_wait() };
+                    if tokio::time::timeout(delay, self.context.shutdown.cancelled()).await.is_ok() {
                         return;
                     }
                 }
@@ -128,24 +112,12 @@ impl Follower {
     }
 
     fn generation(&self) -> Generation {
-        self.newest
-            .borrow()
-            .as_ref()
-            .map_or(Generation(0), |current| current.generation)
+        self.newest.borrow().as_ref().map_or(Generation(0), |current| current.generation)
     }
 
     /// Applies a newer assignment, or one of the same generation with a later term.
-    async fn apply(
-        &self,
-        assignment: Assignment,
-        store: &mut AssignmentStore,
-    ) -> Result<(), Refusal> {
-        let verdict = evaluate(
-            &assignment,
-            self.context.node,
-            &self.context.cluster,
-            self.newest.borrow().as_deref(),
-        );
+    async fn apply(&self, assignment: Assignment, store: &mut AssignmentStore) -> Result<(), Refusal> {
+        let verdict = evaluate(&assignment, self.context.node, &self.context.cluster, self.newest.borrow().as_deref());
         if verdict? == Verdict::Known {
             return Ok(());
         }
@@ -183,9 +155,7 @@ impl Follower {
 }
 
 fn is_empty(assignment: &Assignment) -> bool {
-    assignment.instances.is_empty()
-        && assignment.builds.is_empty()
-        && assignment.log_drains.is_empty()
+    assignment.instances.is_empty() && assignment.builds.is_empty() && assignment.log_drains.is_empty()
 }
 
 /// How an assignment relates to the current one.
@@ -244,10 +214,7 @@ fn evaluate(
         (event, _) => event,
     };
     if is_other_cluster(own_cluster, &assignment.cluster) {
-        return Err(Refusal::OtherCluster {
-            own_cluster: own_cluster.to_owned(),
-            found: assignment.cluster.clone(),
-        });
+        return Err(Refusal::OtherCluster { own_cluster: own_cluster.to_owned(), found: assignment.cluster.clone() });
     }
     let Some(current) = current else {
         return Ok(Verdict::News);
@@ -264,11 +231,7 @@ fn evaluate(
         && assignment.cluster == current.cluster
         // An older `pm` stored this generation without them.
         && assignment.log_drains.len() == current.log_drains.len();
-    Ok(if is_known {
-        Verdict::Known
-    } else {
-        Verdict::News
-    })
+    Ok(if is_known { Verdict::Known } else { Verdict::News })
 }
 
 /// The newest assignment; none until one comes from a pacemaker or the disk.
@@ -294,19 +257,13 @@ mod tests {
         assert_eq!(verdict_for(6, 10), Ok(Verdict::News));
         assert_eq!(verdict_for(5, 10), Ok(Verdict::Known));
         for (term, generation) in [(5, 9), (4, 11), (4, 10), (6, 9)] {
-            assert!(matches!(
-                verdict_for(term, generation),
-                Err(Refusal::Older { .. })
-            ));
+            assert!(matches!(verdict_for(term, generation), Err(Refusal::Older { .. })));
         }
     }
 
     #[test]
     fn assignment_for_another_node_is_refused() {
-        assert_eq!(
-            evaluate(&samples::assignment(Vec::new()), NodeId(2), "", None),
-            Err(Refusal::OtherNode(NodeId(1)))
-        );
+        assert_eq!(evaluate(&samples::assignment(Vec::new()), NodeId(2), "", None), Err(Refusal::OtherNode(NodeId(1))));
     }
 
     #[test]
@@ -317,22 +274,13 @@ mod tests {
             ..samples::assignment(Vec::new())
         };
         let other = |own_cluster: &str| {
-            Err(Refusal::OtherCluster {
-                own_cluster: own_cluster.to_owned(),
-                found: "b".to_owned(),
-            })
+            Err(Refusal::OtherCluster { own_cluster: own_cluster.to_owned(), found: "b".to_owned() })
         };
 
         assert_eq!(evaluate(&of("b"), NodeId(1), "a", None), other("a"));
-        assert_eq!(
-            evaluate(&of("b"), NodeId(1), "", Some(&of("a"))),
-            other("a")
-        );
+        assert_eq!(evaluate(&of("b"), NodeId(1), "", Some(&of("a"))), other("a"));
         assert_eq!(evaluate(&of(""), NodeId(1), "a", None), Ok(Verdict::News));
         // The first cluster that an assignment names is accepted.
-        assert_eq!(
-            evaluate(&of("b"), NodeId(1), "", Some(&of(""))),
-            Ok(Verdict::News)
-        );
+        assert_eq!(evaluate(&of("b"), NodeId(1), "", Some(&of(""))), Ok(Verdict::News));
     }
 }

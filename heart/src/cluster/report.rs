@@ -93,9 +93,7 @@ impl Reporter {
             self.isolation.firewall_failure = self.firewall_failure.borrow().clone();
             let mut snapshot = self.snapshot.borrow_and_update().clone();
             let usages = Arc::clone(&self.usages.borrow_and_update());
-            let is_measured = |one: &&mut InstanceReport| {
-                one.pid.is_some() || one.state == InstanceState::Running
-            };
+            let is_measured = |one: &&mut InstanceReport| one.pid.is_some() || one.state == InstanceState::Running;
             for instance in snapshot.instances.iter_mut().filter(is_measured) {
                 instance.usage = usages.get(&instance.id).cloned();
             }

@@ -53,11 +53,7 @@ impl AssignmentStore {
             at: Instant::now() + SYNC_AFTER,
             backoff: STORE_BACKOFF,
         });
-        Self {
-            path,
-            key,
-            unsynced,
-        }
+        Self { path, key, unsynced }
     }
 
     /// Writes an assignment where the next heart finds it. With an older one, that heart would remove instances that
@@ -71,9 +67,7 @@ impl AssignmentStore {
         self.unsynced = Some(UnsyncedAssignment {
             assignment: Arc::clone(assignment),
             is_written: written.is_ok(),
-            at: planned
-                .as_ref()
-                .map_or_else(|| Instant::now() + SYNC_AFTER, |planned| planned.at),
+            at: planned.as_ref().map_or_else(|| Instant::now() + SYNC_AFTER, |planned| planned.at),
             backoff: planned.map_or(STORE_BACKOFF, |planned| planned.backoff),
         });
     }
@@ -91,11 +85,7 @@ impl AssignmentStore {
         let Some(mut unsynced) = self.unsynced.take() else {
             return;
         };
-        let store = if unsynced.is_written {
-            promote
-        } else {
-            rewrite
-        };
+        let store = if unsynced.is_written { promote } else { rewrite };
         let Err(error) = self.on_disk(&unsynced.assignment, store).await else {
             return;
         };
@@ -216,9 +206,7 @@ mod tests {
     }
 
     fn loaded(path: &Path) -> Option<u64> {
-        load(path, &key(path), |_| true)
-            .unwrap()
-            .map(|found| found.generation.0)
+        load(path, &key(path), |_| true).unwrap().map(|found| found.generation.0)
     }
 
     fn is_private(path: &Path) -> bool {

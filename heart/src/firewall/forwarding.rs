@@ -58,11 +58,5 @@ fn keep_router_advertisements() -> io::Result<()> {
 fn interfaces() -> io::Result<Vec<String>> {
     let entries = fs::read_dir("/proc/sys/net/ipv4/conf")?.flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    Ok(names
-        .filter(|name| {
-            ["en", "eth", "bond", "vlan", "wl"]
-                .iter()
-                .any(|prefix| name.starts_with(prefix))
-        })
-        .collect())
+    Ok(names.filter(|name| ["en", "eth", "bond", "vlan", "wl"].iter().any(|prefix| name.starts_with(prefix))).collect())
 }

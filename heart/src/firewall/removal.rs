@@ -17,11 +17,8 @@ pub fn remove_firewall_rules() -> io::Result<()> {
         return Ok(());
     }
     let tables = run_tool("nft", &["list tables"], "")?;
-    for table in tables.lines().filter(|line| {
-        line.rsplit(' ')
-            .next()
-            .is_some_and(|name| name.starts_with("paasmaker"))
-    }) {
+    for table in tables.lines().filter(|line| line.rsplit(' ').next().is_some_and(|name| name.starts_with("paasmaker")))
+    {
         run_tool("nft", &[&format!("delete {table}")], "")?;
     }
     other_firewalls::remove_exceptions()

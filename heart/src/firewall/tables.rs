@@ -41,18 +41,12 @@ pub(crate) struct Table {
 impl Table {
     /// Closes the ports of instances.
     pub(super) fn ports(name: &str, ports: BTreeSet<u16>, admitted: &[Network]) -> Self {
-        Self {
-            name: name.to_owned(),
-            chains: closing_chains("instances", ports, admitted),
-        }
+        Self { name: name.to_owned(), chains: closing_chains("instances", ports, admitted) }
     }
 
     /// The table of a node without a tunnel.
     pub(crate) fn no_tunnel() -> Self {
-        Self {
-            name: "inet paasmaker-tunnel".to_owned(),
-            chains: String::new(),
-        }
+        Self { name: "inet paasmaker-tunnel".to_owned(), chains: String::new() }
     }
 
     /// Closes the port of a node's tunnel to strangers. In an encrypted cluster, leads new connections to the instances
@@ -60,10 +54,7 @@ impl Table {
     pub(crate) fn tunnel(mesh: &Mesh, node: NodeId, port: u16) -> Self {
         let mut rules = Vec::new();
         for (_, address, TunnelPorts { tunnel, instances }) in mesh.remote_tunnels(node) {
-            let to = format!(
-                "{} daddr {address} tcp dport",
-                if address.is_ipv4() { "ip" } else { "ip6" }
-            );
+            let to = format!("{} daddr {address} tcp dport", if address.is_ipv4() { "ip" } else { "ip6" });
             rules.push(format!(
                 "{to} {}-{} tcp dport != {tunnel} redirect to :{port}\n",
                 instances.start(),
@@ -72,24 +63,16 @@ impl Table {
         }
         let mut chains = vec![closing_chains("tunnel", [port].into(), &mesh.admitted)];
         // Open connections still need NAT, so turning encryption off skips the rules instead of removing them.
-        let skipped = if mesh.is_encrypted {
-            "tcp flags & (syn | ack) != syn"
-        } else {
-            ""
-        };
+        let skipped = if mesh.is_encrypted { "tcp flags & (syn | ack) != syn" } else { "" };
         if !rules.is_empty()
-            && (mesh.is_encrypted
-                || run_tool("nft", &["list chain inet paasmaker-tunnel encrypt"], "").is_ok())
+            && (mesh.is_encrypted || run_tool("nft", &["list chain inet paasmaker-tunnel encrypt"], "").is_ok())
         {
             chains.push(format!(
                 "chain encrypt {{ type nat hook output priority -100\n{skipped} return\n{}}}",
                 rules.concat()
             ));
         }
-        Self {
-            chains: chains.concat(),
-            ..Self::no_tunnel()
-        }
+        Self { chains: chains.concat(), ..Self::no_tunnel() }
     }
 
     /// Saves the chains in a file from which the tunnel loads its copy. A failure leaves no outdated file.
@@ -120,18 +103,12 @@ impl Table {
             "chain outgoing{suffix} {{ type nat hook postrouting priority 100; {ip} saddr {subnet} masquerade; }}
              chain incoming{suffix} {{ type filter hook forward priority 0; oifname \"{INTERFACE_PREFIX}*\" ct state new drop; }}"
         );
-        Self {
-            name: format!("{ip} paasmaker"),
-            chains,
-        }
+        Self { name: format!("{ip} paasmaker"), chains }
     }
 
     /// Keeps the machine from routing between these interfaces.
     pub(super) fn no_transit(family: Family, interfaces: &[&str]) -> Self {
-        let quoted: Vec<String> = interfaces
-            .iter()
-            .map(|name| format!("\"{name}\""))
-            .collect();
+        let quoted: Vec<String> = interfaces.iter().map(|name| format!("\"{name}\"")).collect();
         let all = quoted.join(", ");
         // Packets within a bridge may pass this hook too.
         let rule = |name| format!("iifname {name} oifname != {name} oifname {{ {all} }} drop\n");
@@ -155,9 +132,7 @@ impl Table {
             Ok(found) if found.contains(version.as_str()) => return Ok(()),
             Err(_) if self.is_empty() => return Ok(()),
             _ if self.is_empty() => delete,
-            _ => format!(
-                "{delete}table {name} {{\n{chains}\nchain version {{ return comment \"{version}\"; }}\n}}\n"
-            ),
+            _ => format!("{delete}table {name} {{\n{chains}\nchain version {{ return comment \"{version}\"; }}\n}}\n"),
         };
         run_tool("nft", &["-f", "-"], &script).map(drop)
     }
@@ -170,17 +145,9 @@ fn closing_chains(name: &str, ports: BTreeSet<u16>, admitted: &[Network]) -> Str
     if ports.is_empty() || admitted.is_empty() {
         return String::new();
     }
-    let accept = |source: String| {
-        format!(
-            "{} saddr {source} accept\n",
-            if source.contains(':') { "ip6" } else { "ip" }
-        )
-    };
-    let accepted: String = admitted
-        .iter()
-        .map(ToString::to_string)
-        .map(accept)
-        .collect();
+    let accept =
+        |source: String| format!("{} saddr {source} accept\n", if source.contains(':') { "ip6" } else { "ip" });
+    let accepted: String = admitted.iter().map(ToString::to_string).map(accept).collect();
     let ports = network::list(&Vec::from_iter(ports));
     format!(
         "chain {name}-sources {{

@@ -14,9 +14,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use common::api::logs::{
-    HEART_LIST, HEART_SEARCH, LOG_TIMES, LogListQuery, LogTimes, NodeLogSearch, TIMES_MAX,
-};
+use common::api::logs::{HEART_LIST, HEART_SEARCH, LOG_TIMES, LogListQuery, LogTimes, NodeLogSearch, TIMES_MAX};
 use common::api::{LOG_END, LOG_OFFSET, WATCH_SECONDS, instances};
 use common::id::InstanceId;
 use host::{Backoff, blocking};
@@ -59,10 +57,7 @@ struct LogQuery {
 }
 
 pub(super) fn routes(directories: Directories) -> Router {
-    let logs = Logs {
-        directories,
-        followers: Semaphore::new(FOLLOWERS_MAX),
-    };
+    let logs = Logs { directories, followers: Semaphore::new(FOLLOWERS_MAX) };
     Router::new()
         .route(instances::HEART_LOG.path, get(instance_log))
         .route(HEART_SEARCH.path, post(search))
@@ -98,20 +93,14 @@ async fn instance_log(
     let times = headers.get(LOG_TIMES);
     query.times = times.and_then(|max| max.to_str().ok()?.parse().ok());
     let permit = logs.followers.try_acquire().ok();
-    let wait = if query.follow && permit.is_some() {
-        Duration::from_secs(WATCH_SECONDS)
-    } else {
-        Duration::ZERO
-    };
+    let wait = if query.follow && permit.is_some() { Duration::from_secs(WATCH_SECONDS) } else { Duration::ZERO };
     match read(&logs.directories, InstanceId(instance), query, wait).await {
         Ok(Some(answer)) => answer.into_response(),
         Ok(None) => problem(
             StatusCode::NOT_FOUND,
             "instance_not_found",
             "The instance is not on this node.",
-            &format!(
-                "Instance {instance} is not on this node, or its log was removed because of its age or size."
-            ),
+            &format!("Instance {instance} is not on this node, or its log was removed because of its age or size."),
         ),
         Err(error) => unreadable(&format!("reading the log of instance {instance}: {error}")),
     }
@@ -151,11 +140,7 @@ async fn read(
 }
 
 /// Reads once. The log may move meanwhile, if its instance is being removed.
-fn read_once(
-    directories: &Directories,
-    instance: InstanceId,
-    query: LogQuery,
-) -> io::Result<Option<LogPart>> {
+fn read_once(directories: &Directories, instance: InstanceId, query: LogQuery) -> io::Result<Option<LogPart>> {
     let directory = directories.instance(instance);
     let live = directory.log();
     if live.is_dir() {
@@ -181,10 +166,7 @@ fn read_from(directory: &Path, query: LogQuery) -> io::Result<LogPart> {
         (None, Some(lines)) => logs::offset_of_last_lines(directory, lines)?,
         (None, None) => 0,
     };
-    let mut part = LogPart {
-        chunk: logs::read(directory, after, ANSWER_MAX_BYTES)?,
-        ..LogPart::default()
-    };
+    let mut part = LogPart { chunk: logs::read(directory, after, ANSWER_MAX_BYTES)?, ..LogPart::default() };
     if let Some(max) = query.times.filter(|_| !part.chunk.bytes.is_empty()) {
         part.times = logs::times_of_lines(directory, &mut part.chunk, max.min(TIMES_MAX))?;
     }
@@ -194,10 +176,7 @@ fn read_from(directory: &Path, query: LogQuery) -> io::Result<LogPart> {
 impl IntoResponse for LogPart {
     fn into_response(self) -> Response {
         let headers = [
-            (
-                header::CONTENT_TYPE.as_str(),
-                "text/plain; charset=utf-8".to_owned(),
-            ),
+            (header::CONTENT_TYPE.as_str(), "text/plain; charset=utf-8".to_owned()),
             (LOG_OFFSET, self.chunk.next_offset.to_string()),
             (LOG_END, self.is_end.to_string()),
             (LOG_TIMES, self.times.to_string()),

@@ -9,10 +9,7 @@ use common::id::InstanceId;
 use crate::instances::execute::Executor;
 
 pub(super) fn routes(executor: Executor) -> Router {
-    Router::new()
-        .route(REQUEST_PAGE, post(get_page))
-        .route(KILL_HUNG, post(kill))
-        .with_state(executor)
+    Router::new().route(REQUEST_PAGE, post(get_page)).route(KILL_HUNG, post(kill)).with_state(executor)
 }
 
 async fn get_page(
@@ -40,11 +37,7 @@ async fn kill(
     Path(instance): Path<InstanceId>,
     Json(reason): Json<String>,
 ) -> Json<bool> {
-    let run = executor
-        .servers
-        .lock()
-        .get(&instance)
-        .map(|server| server.run);
+    let run = executor.servers.lock().get(&instance).map(|server| server.run);
     Json(match run {
         Some(run) => executor.kill_hung(instance, run, reason).await,
         None => false,
@@ -62,11 +55,7 @@ mod tests {
     async fn page_of_a_process_that_has_ended_does_not_work() {
         let temp_dir = tempfile::tempdir().unwrap();
         let (executor, _events) = samples::executor(temp_dir.path());
-        let request = PageRequest {
-            host: "shop.test".to_owned(),
-            path: "/".to_owned(),
-            timeout: Span::seconds(5),
-        };
+        let request = PageRequest { host: "shop.test".to_owned(), path: "/".to_owned(), timeout: Span::seconds(5) };
 
         let Json(response) = get_page(State(executor), Path(InstanceId(1)), Json(request)).await;
 

@@ -26,9 +26,7 @@ const LISTING_TTL: Duration = Duration::from_mins(5);
 type Listings = Arc<Mutex<BTreeMap<&'static str, (Instant, watch::Receiver<ToolVersions>)>>>;
 
 pub(super) fn routes(executor: Executor) -> Router {
-    Router::new()
-        .route(&format!("{VERSIONS_HERE}/{{name}}"), get(versions))
-        .with_state((executor, Listings::default()))
+    Router::new().route(&format!("{VERSIONS_HERE}/{{name}}"), get(versions)).with_state((executor, Listings::default()))
 }
 
 async fn versions(
@@ -38,16 +36,11 @@ async fn versions(
     let tool = Tool::find(&name).ok_or(StatusCode::NOT_FOUND)?;
     let mut listing = {
         let mut listings = listings.lock().await;
-        listings.retain(|_, (started, listing)| {
-            started.elapsed() < LISTING_TTL || !listing.borrow().is_finished
-        });
-        let (_, listing) = listings
-            .entry(tool.name)
-            .or_insert_with(|| (Instant::now(), start(&executor, tool)));
+        listings.retain(|_, (started, listing)| started.elapsed() < LISTING_TTL || !listing.borrow().is_finished);
+        let (_, listing) = listings.entry(tool.name).or_insert_with(|| (Instant::now(), start(&executor, tool)));
         listing.clone()
     };
-    let finished =
-        tokio::time::timeout(WAIT, listing.wait_for(|listing| listing.is_finished)).await;
+    let finished = tokio::time::timeout(WAIT, listing.wait_for(|listing| listing.is_finished)).await;
     let finished = finished.ok().and_then(Result::ok);
     Ok(Json(finished.as_deref().cloned().unwrap_or_default()))
 }
@@ -59,10 +52,7 @@ fn start(executor: &Executor, tool: &'static Tool) -> watch::Receiver<ToolVersio
         let versions = list_versions(&heart, tool, None).await;
         sender.send_replace(ToolVersions {
             is_finished: true,
-            versions: versions
-                .iter()
-                .map(|version| range::dotted(version))
-                .collect(),
+            versions: versions.iter().map(|version| range::dotted(version)).collect(),
         });
     });
     receiver

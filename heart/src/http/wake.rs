@@ -41,12 +41,7 @@ pub(super) fn routes(gate: Gate, executor: &Executor) -> (Router, mpsc::Receiver
             tracing::warn!(%error, "could not create a socket: only routers and crons can wake instances");
         }
     }
-    (
-        Router::new()
-            .route(WAKE_PATH, post(wake))
-            .with_state((gate, sender)),
-        receiver,
-    )
+    (Router::new().route(WAKE_PATH, post(wake)).with_state((gate, sender)), receiver)
 }
 
 async fn wake(
@@ -54,8 +49,7 @@ async fn wake(
     Path(instance): Path<InstanceId>,
     request: Request,
 ) -> StatusCode {
-    if request.extensions().get::<PeerIdentity>().is_none() && !gate.admits(None, request.headers())
-    {
+    if request.extensions().get::<PeerIdentity>().is_none() && !gate.admits(None, request.headers()) {
         return StatusCode::UNAUTHORIZED;
     }
     let (sender, response) = oneshot::channel();
@@ -68,10 +62,7 @@ async fn wake(
     }
 }
 
-async fn wake_locally(
-    mut client: UnixStream,
-    requests: mpsc::Sender<WakeRequest>,
-) -> io::Result<()> {
+async fn wake_locally(mut client: UnixStream, requests: mpsc::Sender<WakeRequest>) -> io::Result<()> {
     let (sender, response) = oneshot::channel();
     let instance = InstanceId(client.read_u64().await?);
     if requests.send((instance, sender)).await.is_ok() && response.await == Ok(true) {

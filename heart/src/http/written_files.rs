@@ -7,9 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
-use common::application::keep::{
-    DATA_PATHS, FILE_VERSIONS, FileVersion, HIDDEN_FILES, KeptPath, WRITTEN_BYTES,
-};
+use common::application::keep::{DATA_PATHS, FILE_VERSIONS, FileVersion, HIDDEN_FILES, KeptPath, WRITTEN_BYTES};
 use common::id::{ApplicationId, InstanceId};
 
 use crate::instances::keep::recover::FileWriter;

@@ -17,9 +17,7 @@ use common::id::{ApplicationId, InstanceId};
 use common::instance::{Failure, FailureCode};
 use host::{error_chain, remove_if_present};
 
-use super::local::{
-    Condition, Entry, KILL_MARGIN, LocalInstance, StopReason, delay_before_restart,
-};
+use super::local::{Condition, Entry, KILL_MARGIN, LocalInstance, StopReason, delay_before_restart};
 use crate::failure::failure;
 use crate::machine::clock::Moment;
 use crate::machine::directories::{Directories, WorkDirectory};
@@ -119,16 +117,11 @@ fn adopt_instance(
         reset(&directory, &mut entry, boot_id);
     }
     let (condition, failure) = match found {
-        EarlierRun::Alive(process) if was_moved(&directory) => {
-            (stop_moved(process, id, &entry), None)
-        }
+        EarlierRun::Alive(process) if was_moved(&directory) => (stop_moved(process, id, &entry), None),
         EarlierRun::Alive(process) => {
             tracing::info!(instance = %id, pid = process.application.pid, "adopted a process");
             let condition = if has_passed {
-                Condition::Running {
-                    process,
-                    since: Moment(0),
-                }
+                Condition::Running { process, since: Moment(0) }
             } else {
                 Condition::Starting(process)
             };
@@ -193,11 +186,7 @@ fn record_missed_exit(end: End, entry: &Entry) -> Option<Failure> {
     }
     // An earlier release noticed ends without adding them to the log.
     let may_be_known = end.stop_requested || entry.failure.is_some();
-    let suffix = if may_be_known {
-        ""
-    } else {
-        ", while the agent was not running"
-    };
+    let suffix = if may_be_known { "" } else { ", while the agent was not running" };
     let ended = format!("the process {}{suffix}", end.description);
     end.append_to_log(&ended);
     let mut failure = failure(FailureCode::Exited, ended);
@@ -240,24 +229,15 @@ fn try_remove(path: &Path) {
 }
 
 /// Ends and removes instances that are not in the journal.
-fn remove_strays(
-    directories: &Directories,
-    entries: &BTreeMap<InstanceId, Entry>,
-) -> Result<(), Error> {
+fn remove_strays(directories: &Directories, entries: &BTreeMap<InstanceId, Entry>) -> Result<(), Error> {
     for path in list(&directories.instances())? {
-        let id: Option<InstanceId> = path
-            .file_name()
-            .and_then(|name| name.to_str()?.parse().ok());
+        let id: Option<InstanceId> = path.file_name().and_then(|name| name.to_str()?.parse().ok());
         if id.is_some_and(|id| entries.contains_key(&id)) {
             continue;
         }
         let directory = WorkDirectory::at(path.clone());
         if let Some(id) = id
-            && !directory
-                .runs()
-                .map(|run| end_run(&run, id))
-                .iter()
-                .all(|has_ended| *has_ended)
+            && !directory.runs().map(|run| end_run(&run, id)).iter().all(|has_ended| *has_ended)
         {
             // Its records are the only trace of what is still running, so the next heart needs them to try again.
             continue;
@@ -283,15 +263,9 @@ fn remove_builds(directories: &Directories) -> Result<(), Error> {
 }
 
 fn list(directory: &Path) -> Result<Vec<PathBuf>, Error> {
-    let read = |source| Error::Read {
-        path: directory.to_owned(),
-        source,
-    };
+    let read = |source| Error::Read { path: directory.to_owned(), source };
     fs::create_dir_all(directory).map_err(read)?;
-    fs::read_dir(directory)
-        .map_err(read)?
-        .map(|entry| entry.map(|entry| entry.path()).map_err(read))
-        .collect()
+    fs::read_dir(directory).map_err(read)?.map(|entry| entry.map(|entry| entry.path()).map_err(read)).collect()
 }
 
 /// Ends what is left of a run. If that fails, logs it and returns false, because the heart must start anyway.
@@ -308,10 +282,7 @@ fn end_run(run_directory: &Path, id: InstanceId) -> bool {
 }
 
 fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
-    let read = |source| Error::Read {
-        path: run_directory.to_owned(),
-        source,
-    };
+    let read = |source| Error::Read { path: run_directory.to_owned(), source };
     let started = Instant::now();
     loop {
         let process = ProcessRecord::read(run_directory).map_err(read)?;
@@ -331,10 +302,7 @@ fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
         }
         if started.elapsed() > SHIM_START_TIMEOUT {
             // If the shim starts later after all, it ends its process.
-            shim::cancel(run_directory, id).map_err(|source| Error::Kill {
-                path: run_directory.to_owned(),
-                source,
-            })?;
+            shim::cancel(run_directory, id).map_err(|source| Error::Kill { path: run_directory.to_owned(), source })?;
             return Ok(EarlierRun::Nothing);
         }
         sleep();
@@ -342,16 +310,10 @@ fn find_run(run_directory: &Path, id: InstanceId) -> Result<EarlierRun, Error> {
 }
 
 /// The state of a run whose shim disappeared without an exit record.
-fn lost_shim(
-    run_directory: &Path,
-    id: InstanceId,
-    process: &ProcessRecord,
-) -> Result<EarlierRun, Error> {
+fn lost_shim(run_directory: &Path, id: InstanceId, process: &ProcessRecord) -> Result<EarlierRun, Error> {
     // It may have ended normally since the last check.
-    let exit = ExitRecord::read(run_directory).map_err(|source| Error::Read {
-        path: run_directory.to_owned(),
-        source,
-    })?;
+    let exit =
+        ExitRecord::read(run_directory).map_err(|source| Error::Read { path: run_directory.to_owned(), source })?;
     if exit.is_none() && is_from_this_boot(&process.shim) {
         kill(run_directory, id)?;
     }
@@ -363,10 +325,7 @@ fn is_from_this_boot(shim: &ProcessIdentity) -> bool {
 }
 
 fn kill(run_directory: &Path, id: InstanceId) -> Result<(), Error> {
-    shim::kill_tree(run_directory, id).map_err(|source| Error::Kill {
-        path: run_directory.to_owned(),
-        source,
-    })
+    shim::kill_tree(run_directory, id).map_err(|source| Error::Kill { path: run_directory.to_owned(), source })
 }
 
 #[cfg(test)]
@@ -381,10 +340,7 @@ mod tests {
     }
 
     /// A directory with one laid-out instance of the given boot, with unreadable records.
-    fn adopted(
-        boot_id: &str,
-        is_synced: bool,
-    ) -> (LocalInstance, WorkDirectory, tempfile::TempDir) {
+    fn adopted(boot_id: &str, is_synced: bool) -> (LocalInstance, WorkDirectory, tempfile::TempDir) {
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
         let directory = directories.instance(ONE);
@@ -414,20 +370,14 @@ mod tests {
         assert!(directory.code().exists());
         assert_eq!(instance.entry.boot_id, "this boot");
         assert_eq!(instance.entry.port, Some(20_000));
-        assert_eq!(
-            (instance.condition, instance.entry.failure),
-            (Condition::Idle, None)
-        );
+        assert_eq!((instance.condition, instance.entry.failure), (Condition::Idle, None));
     }
 
     #[test]
     fn process_whose_records_were_lost_does_not_count_as_crashed() {
         let (instance, _, _root) = adopted("this boot", false);
 
-        assert_eq!(
-            (instance.condition, instance.entry.failure),
-            (Condition::Idle, None)
-        );
+        assert_eq!((instance.condition, instance.entry.failure), (Condition::Idle, None));
         assert!(instance.entry.is_laid_out);
     }
 
@@ -437,11 +387,7 @@ mod tests {
         let exit = r#"{"kind": "exited", "code": 1, "at": 1766252453000, "output_lost": 0}"#;
         fs::write(run.path().join("exit.json"), exit).unwrap();
         let mut entry = Entry::new(&samples::instance(1), "this boot");
-        let message = |entry: &Entry| {
-            record_missed_exit(End::read(run.path()), entry)
-                .unwrap()
-                .message
-        };
+        let message = |entry: &Entry| record_missed_exit(End::read(run.path()), entry).unwrap().message;
         assert!(message(&entry).ends_with("while the agent was not running"));
 
         entry.failure = Some(failure(FailureCode::Exited, "the process exited"));
@@ -456,11 +402,7 @@ mod tests {
         let directory = directories.instance(ONE);
         fs::create_dir_all(directory.run()).unwrap();
         let identity = ProcessIdentity::current().unwrap();
-        let process = ProcessRecord {
-            shim: identity.clone(),
-            application: identity.clone(),
-            output_pipe: 0,
-        };
+        let process = ProcessRecord { shim: identity.clone(), application: identity.clone(), output_pipe: 0 };
         let text = serde_json::to_vec(&process).unwrap();
         fs::write(directory.run().join("process.json"), text).unwrap();
         fs::write(directory.run().join("exit.json"), "").unwrap();
@@ -470,9 +412,7 @@ mod tests {
         let instances = adopt(&directories, entries, &identity.boot_id, &has_code).unwrap();
 
         let condition = &instances[&ONE].condition;
-        assert!(
-            matches!(condition, Condition::Stopping { process: found, .. } if *found == process)
-        );
+        assert!(matches!(condition, Condition::Stopping { process: found, .. } if *found == process));
     }
 
     #[test]
@@ -490,13 +430,7 @@ mod tests {
         entry.is_laid_out = true;
         fs::create_dir_all(directories.instance(ONE).code()).unwrap();
 
-        let instances = adopt(
-            &directories,
-            BTreeMap::from([(ONE, entry)]),
-            "this boot",
-            &has_code,
-        )
-        .unwrap();
+        let instances = adopt(&directories, BTreeMap::from([(ONE, entry)]), "this boot", &has_code).unwrap();
 
         assert!(instances[&ONE].entry.is_laid_out);
         assert!(stray.exists() && build.exists());
@@ -506,10 +440,7 @@ mod tests {
     fn records_are_kept_for_processes_that_could_not_be_killed() {
         let root = tempfile::tempdir().unwrap();
         let directories = Directories::new(root.path().to_owned());
-        let runs = [
-            directories.instance(ONE).run(),
-            directories.build(common::id::JobId(2)).run(),
-        ];
+        let runs = [directories.instance(ONE).run(), directories.build(common::id::JobId(2)).run()];
         for run in &runs {
             fs::create_dir_all(run).unwrap();
             fs::write(run.join("process.json"), "").unwrap();

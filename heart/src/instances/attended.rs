@@ -32,13 +32,7 @@ impl AttendedCommands {
     /// Records that a command's caller has connected.
     pub(crate) fn begin(&self, job: JobId, cancelled: CancellationToken) {
         self.0.send_modify(|known| {
-            known.insert(
-                job,
-                AttendedCommand {
-                    cancelled,
-                    end: None,
-                },
-            );
+            known.insert(job, AttendedCommand { cancelled, end: None });
             while known.len() > COMMANDS_MAX {
                 known.pop_first();
             }
@@ -55,11 +49,7 @@ impl AttendedCommands {
     }
 
     /// Waits until a job's command has ended. If the job is `cancelled`, ends the command.
-    pub(crate) async fn follow(
-        &self,
-        job: JobId,
-        cancelled: &CancellationToken,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn follow(&self, job: JobId, cancelled: &CancellationToken) -> Result<(), Failure> {
         let mut known = self.0.subscribe();
         let arrival = known.wait_for(|known| known.contains_key(&job));
         let has_arrived = tokio::time::timeout(ARRIVAL_TIMEOUT, arrival).await.is_ok();
@@ -67,9 +57,8 @@ impl AttendedCommands {
             let text = "its caller disconnected, or the agent restarted while it ran";
             return Err(failure(FailureCode::Exited, text));
         }
-        let has_ended = |known: &BTreeMap<JobId, AttendedCommand>| {
-            known.get(&job).is_none_or(|known| known.end.is_some())
-        };
+        let has_ended =
+            |known: &BTreeMap<JobId, AttendedCommand>| known.get(&job).is_none_or(|known| known.end.is_some());
         let is_finished = tokio::select! {
             ended = known.wait_for(has_ended) => ended.is_ok(),
             () = cancelled.cancelled() => false,
@@ -85,9 +74,7 @@ impl AttendedCommands {
         }
         match end {
             Some(RunEnd { code: Some(0), .. }) | None => Ok(()),
-            Some(RunEnd {
-                code: Some(code), ..
-            }) => Err(failure(FailureCode::Exited, format!("exit code {code}"))),
+            Some(RunEnd { code: Some(code), .. }) => Err(failure(FailureCode::Exited, format!("exit code {code}"))),
             Some(RunEnd { message, .. }) => {
                 let text = message.unwrap_or_else(|| "it did not start".to_owned());
                 Err(failure(FailureCode::LaunchFailed, text))
@@ -103,10 +90,7 @@ mod tests {
     const JOB: JobId = JobId(7);
 
     fn ended(code: u8) -> RunEnd {
-        RunEnd {
-            code: Some(code),
-            message: None,
-        }
+        RunEnd { code: Some(code), message: None }
     }
 
     #[tokio::test]

@@ -61,9 +61,7 @@ impl DiskGuard {
         let shutdown = &self.executor.shutdown;
         while let Some(Err(error)) = shutdown.run_until_cancelled(self.watch()).await {
             tracing::error!(%error, "could not check the free disk space");
-            shutdown
-                .run_until_cancelled(host::delay(CLEANUP_INTERVAL))
-                .await;
+            shutdown.run_until_cancelled(host::delay(CLEANUP_INTERVAL)).await;
         }
     }
 
@@ -123,11 +121,7 @@ impl DiskGuard {
             let (id, pid) = (report.id, report.pid);
             let is_stopped = *goals.get(&id)? == InstanceGoal::Registered && pid.is_none();
             let has_run = matches!(report.state, InstanceState::Running | InstanceState::Failed);
-            (is_stopped || has_run || pid.is_some()).then_some(TemporaryOwner {
-                id,
-                pid,
-                is_stopped,
-            })
+            (is_stopped || has_run || pid.is_some()).then_some(TemporaryOwner { id, pid, is_stopped })
         });
         owners.collect()
     }
@@ -174,17 +168,10 @@ impl DiskGuard {
         } else {
             "they were deleted"
         };
-        let text = format!(
-            "the machine's disk was nearly full, and the instance had {size} of files in /tmp: {remedy}"
-        );
+        let text =
+            format!("the machine's disk was nearly full, and the instance had {size} of files in /tmp: {remedy}");
         let failure = failure(FailureCode::Disk, text);
-        self.executor
-            .send_event(Event::DiskShort {
-                instance,
-                pid,
-                failure,
-            })
-            .await;
+        self.executor.send_event(Event::DiskShort { instance, pid, failure }).await;
         let Some(pid) = pid else { return };
         let guard = self.clone();
         if let Err(error) = host::blocking(move || guard.kill(instance, pid)).await {
@@ -210,11 +197,7 @@ impl DiskGuard {
     fn delete_caches(&self) {
         let newest = || self.assignments.borrow().clone();
         let Some(assignment) = newest() else { return };
-        if let Err(error) = self
-            .executor
-            .packages
-            .evict(&needed_packages(&assignment), &[])
-        {
+        if let Err(error) = self.executor.packages.evict(&needed_packages(&assignment), &[]) {
             tracing::warn!(%error, "could not remove unused packages");
         }
         for (name, path) in entries(&self.executor.directories.caches()) {
@@ -224,10 +207,7 @@ impl DiskGuard {
             // The cache without an application holds the downloads of toolchains.
             let lock = (application.0 == 0).then(|| self.executor.fetched_toolchains.try_lock());
             let is_building = newest().is_some_and(|assignment| {
-                assignment
-                    .builds
-                    .iter()
-                    .any(|build| build.subject.application_id == application)
+                assignment.builds.iter().any(|build| build.subject.application_id == application)
             });
             let is_used = is_building || matches!(lock, Some(Err(_)));
             if !is_used && let Err(error) = Cache(path).clear() {
@@ -242,10 +222,7 @@ fn runs_database(pid: u32) -> bool {
     let mut open = vec![pid];
     while let Some(pid) = open.pop() {
         let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        if DATABASE_PROGRAMS
-            .split(' ')
-            .any(|known| known == name.trim())
-        {
+        if DATABASE_PROGRAMS.split(' ').any(|known| known == name.trim()) {
             return true;
         }
         open.extend(children(pid));

@@ -165,9 +165,7 @@ impl Executor {
         self.spawn(async move {
             tracing::warn!(%instance, "a process did not end in time: killing it");
             let run_directory = executor.directories.instance(instance).run();
-            if let Err(error) =
-                crate::process::runs::kill_run(run_directory, instance, process).await
-            {
+            if let Err(error) = crate::process::runs::kill_run(run_directory, instance, process).await {
                 tracing::error!(%instance, %error, "could not kill a process");
             }
             executor.kills.lock().remove(&instance);
@@ -189,11 +187,7 @@ impl Shared {
     }
 
     /// The user who owns an application's files; none without a sandbox.
-    pub(crate) fn owner(
-        &self,
-        home: Option<&str>,
-        subject: &Subject,
-    ) -> Result<Option<u32>, Failure> {
+    pub(crate) fn owner(&self, home: Option<&str>, subject: &Subject) -> Result<Option<u32>, Failure> {
         match self.planner.home(home) {
             Some(_) => self.planner.user(subject.application_id),
             None => Ok(None),

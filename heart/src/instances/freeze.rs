@@ -38,17 +38,12 @@ struct Freezer {
 
 /// Lets a client that is about to start freeze its application, until the result is dropped. Without sandboxes, the
 /// writers are unknown.
-pub(crate) fn serve(
-    executor: &Executor,
-    client: &mut AssignedInstance,
-) -> io::Result<Option<AbortOnDropHandle<()>>> {
+pub(crate) fn serve(executor: &Executor, client: &mut AssignedInstance) -> io::Result<Option<AbortOnDropHandle<()>>> {
     if client.directories.is_empty() || executor.planner.home(client.home.as_deref()).is_none() {
         return Ok(None);
     }
     let listener = listen(&executor.directories.instance(client.id).temporary())?;
-    client
-        .env
-        .insert(SOCKET_VARIABLE.to_owned(), format!("/tmp/{SOCKET}"));
+    client.env.insert(SOCKET_VARIABLE.to_owned(), format!("/tmp/{SOCKET}"));
     // The application's limits would make the freeze longer, and leave no room for a long list of files.
     (client.limits.cpu_milli, client.limits.memory) = (None, None);
     let data = executor.directories.data(client.subject.application_id);
@@ -91,11 +86,7 @@ impl Freezer {
             super::keep::save_replaced_of_all(&self.directories.instances(), store)?;
         }
         client.write_all(&DONE)?;
-        let remaining = || {
-            deadline
-                .checked_duration_since(Instant::now())
-                .ok_or(io::ErrorKind::TimedOut)
-        };
+        let remaining = || deadline.checked_duration_since(Instant::now()).ok_or(io::ErrorKind::TimedOut);
         client.set_read_timeout(Some(remaining()?))?;
         client.read_exact(&mut [0])?;
         remaining()?;
@@ -108,12 +99,10 @@ impl Freezer {
         let runs = runs.flat_map(|run| [WorkDirectory::from_run(&run).health_run(), run]);
         let mut writers = Vec::new();
         for run in runs {
-            let is_writer = StoredSpecification::read(&run).is_ok_and(
-                |StoredSpecification { specification, .. }| {
-                    specification.instance != self.client
-                        && specification.data_directory() == Some(&self.data)
-                },
-            );
+            let is_writer =
+                StoredSpecification::read(&run).is_ok_and(|StoredSpecification { specification, .. }| {
+                    specification.instance != self.client && specification.data_directory() == Some(&self.data)
+                });
             if is_writer {
                 writers.extend(ProcessRecord::read(&run)?);
             }

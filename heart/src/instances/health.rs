@@ -31,8 +31,7 @@ use tokio::time::Instant;
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
 use crate::machine::listening::{
-    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, Listener, SLOW_POLL_INTERVAL, had_listener, listener,
-    ports_of,
+    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, Listener, SLOW_POLL_INTERVAL, had_listener, listener, ports_of,
 };
 use crate::machine::processes::ProcessIdentity;
 use crate::process::runs::Runs;
@@ -105,12 +104,7 @@ impl StartCheck {
     }
 
     /// Adds what follows from the image and the own network of an instance.
-    pub(crate) fn add_container(
-        &mut self,
-        assigned: &AssignedInstance,
-        directory: &WorkDirectory,
-        runs: &Runs,
-    ) {
+    pub(crate) fn add_container(&mut self, assigned: &AssignedInstance, directory: &WorkDirectory, runs: &Runs) {
         match assigned.runtime.image().map(|image| image.container.ready) {
             Some(Readiness::Completed) => *self = Self::Completes(assigned.start_timeout),
             Some(Readiness::Healthy) => {
@@ -120,18 +114,10 @@ impl StartCheck {
             }
             Some(Readiness::Started) | None => {}
         }
-        if let Self::Listens {
-            health,
-            own_port,
-            starting_file,
-            ..
-        } = self
-        {
+        if let Self::Listens { health, own_port, starting_file, .. } = self {
             *starting_file = crate::runtimes::server::direct::starting_file(assigned, directory);
             *own_port = crate::packages::image::own_port(assigned.network.as_ref(), directory);
-            *health = health
-                .take()
-                .or_else(|| HealthCheck::for_image(assigned, directory, runs).map(Box::new));
+            *health = health.take().or_else(|| HealthCheck::for_image(assigned, directory, runs).map(Box::new));
         }
     }
 
@@ -145,14 +131,10 @@ impl StartCheck {
                 Ok(())
             }
             // A command needs no address.
-            Self::Passes(timeout, check) => {
-                wait_for_health(check, ([0; 4], 0).into(), Limit::of(*timeout)).await
-            }
+            Self::Passes(timeout, check) => wait_for_health(check, ([0; 4], 0).into(), Limit::of(*timeout)).await,
             Self::Completes(timeout) => {
                 host::delay(timeout.duration()).await;
-                let text = format!(
-                    "the process did not complete within {timeout}: increase `start_timeout`"
-                );
+                let text = format!("the process did not complete within {timeout}: increase `start_timeout`");
                 Err(failure(FailureCode::StartupFailed, text))
             }
             Self::Listens {
@@ -166,22 +148,13 @@ impl StartCheck {
                 secrets: _,
             } => {
                 let limit = Limit::of(*timeout);
-                let listening = wait_for_listener(
-                    InstanceAddress {
-                        at: *at,
-                        own_port: *own_port,
-                    },
-                    shim,
-                    limit,
-                    *bind_option,
-                );
+                let listening =
+                    wait_for_listener(InstanceAddress { at: *at, own_port: *own_port }, shim, limit, *bind_option);
                 let local_ip = tokio::select! {
                     listening = listening => listening?,
                     failure = other_port::detect(shim, at.port()), if *watches_other_ports => return Err(failure),
                 };
-                while starting_file.as_ref().is_some_and(|file| file.exists())
-                    && Instant::now() < limit.deadline
-                {
+                while starting_file.as_ref().is_some_and(|file| file.exists()) && Instant::now() < limit.deadline {
                     host::delay(FIRST_PROBE_DELAY).await;
                 }
                 let Some(check) = health else {
@@ -202,12 +175,7 @@ impl StartCheck {
         shim: &ProcessIdentity,
         local_ip: &mut Option<IpAddr>,
     ) -> (&HealthSpec, Result<(), String>) {
-        let Self::Listens {
-            at,
-            health: Some(check),
-            ..
-        } = self
-        else {
+        let Self::Listens { at, health: Some(check), .. } = self else {
             return std::future::pending().await;
         };
         let spec = &check.spec;
@@ -235,8 +203,7 @@ impl StartCheck {
             Self::Lives(_) | Self::Passes(..) | Self::Completes(_) => None,
             Self::Listens { at, .. } => match listener(at.port(), at.ip(), shim) {
                 Ok(Listener::Stranger) => Some(port_taken(at.port())),
-                Ok(Listener::Nobody | Listener::Instance { .. } | Listener::Elsewhere { .. })
-                | Err(_) => None,
+                Ok(Listener::Nobody | Listener::Instance { .. } | Listener::Elsewhere { .. }) | Err(_) => None,
             },
         }
     }
@@ -293,10 +260,7 @@ struct Limit {
 
 impl Limit {
     fn of(timeout: Span) -> Self {
-        Self {
-            deadline: Instant::now() + timeout.duration(),
-            timeout,
-        }
+        Self { deadline: Instant::now() + timeout.duration(), timeout }
     }
 }
 
@@ -354,21 +318,12 @@ async fn wait_for_listener(
             }
         }
         let is_new = started.elapsed() < FAST_POLL_PERIOD;
-        host::delay(if is_new {
-            FAST_POLL_INTERVAL
-        } else {
-            SLOW_POLL_INTERVAL
-        })
-        .await;
+        host::delay(if is_new { FAST_POLL_INTERVAL } else { SLOW_POLL_INTERVAL }).await;
     }
 }
 
 async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> Result<(), Failure> {
-    let max_delay = check
-        .spec
-        .interval
-        .duration()
-        .clamp(FIRST_PROBE_DELAY, LAST_PROBE_DELAY);
+    let max_delay = check.spec.interval.duration().clamp(FIRST_PROBE_DELAY, LAST_PROBE_DELAY);
     let mut backoff = Backoff::new(FIRST_PROBE_DELAY, max_delay);
     let mut previous = None;
     loop {
@@ -396,14 +351,10 @@ async fn wait_for_health(check: &HealthCheck, at: SocketAddr, limit: Limit) -> R
 /// The failure of an application that listens only on addresses where no requests arrive.
 fn wrong_address(at: SocketAddr, addresses: &[IpAddr], bind_option: Option<&str>) -> Failure {
     let port = at.port();
-    let bound: Vec<String> = addresses
-        .iter()
-        .map(|address| SocketAddr::new(*address, port).to_string())
-        .collect();
+    let bound: Vec<String> = addresses.iter().map(|address| SocketAddr::new(*address, port).to_string()).collect();
     let all = if at.is_ipv4() { "0.0.0.0" } else { "::" };
-    let option = bind_option.map_or_else(String::new, |option| {
-        format!(", usually with `{}`", option.replace("ADDRESS", all))
-    });
+    let option =
+        bind_option.map_or_else(String::new, |option| format!(", usually with `{}`", option.replace("ADDRESS", all)));
     let text = format!(
         "the application listens only on {}, but requests arrive at {at}: let it bind {all}{option}",
         bound.join(" and ")
@@ -414,10 +365,7 @@ fn wrong_address(at: SocketAddr, addresses: &[IpAddr], bind_option: Option<&str>
 }
 
 fn port_taken(port: u16) -> Failure {
-    failure(
-        FailureCode::PortTaken,
-        format!("another process listens on port {port}"),
-    )
+    failure(FailureCode::PortTaken, format!("another process listens on port {port}"))
 }
 
 #[cfg(test)]
@@ -482,10 +430,7 @@ mod tests {
         let waiting = wait_for_health(&check, at, Limit::of(Span::seconds(5)));
         let (result, _stream) = tokio::join!(waiting, answer_once);
 
-        assert_eq!(
-            result.unwrap_err().message,
-            "the health path /up answered with status 400, after 5s"
-        );
+        assert_eq!(result.unwrap_err().message, "the health path /up answered with status 400, after 5s");
     }
 
     #[test]

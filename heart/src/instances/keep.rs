@@ -30,8 +30,8 @@ use parking_lot::Mutex;
 use crate::failure::failure;
 
 pub(crate) use databases::{
-    check_no_lost_database, check_no_new_database, data_paths, has_file_without_extension,
-    misplaced_paths, new_databases,
+    check_no_lost_database, check_no_new_database, data_paths, has_file_without_extension, misplaced_paths,
+    new_databases,
 };
 pub(crate) use record::{has_stale_mounts, record_volumes, save_replaced, save_replaced_of_all};
 pub(crate) use written::unkept_files;

@@ -23,11 +23,7 @@ pub(crate) struct LeaseKeeper {
 
 impl LeaseKeeper {
     pub(crate) fn new(file: LeaseFile) -> Self {
-        Self {
-            file: Arc::new(Mutex::new(file)),
-            writing: None,
-            is_written: true,
-        }
+        Self { file: Arc::new(Mutex::new(file)), writing: None, is_written: true }
     }
 
     /// Extends the lease, unless an earlier write has not finished yet. The shims then stop instances whose lease they
@@ -53,9 +49,7 @@ impl LeaseKeeper {
         match tokio::time::timeout(TIMEOUT, &mut writing).await {
             Ok(written) => self.is_written = written.unwrap_or(false),
             Err(_elapsed) => {
-                tracing::warn!(
-                    "the disk is slow: extending the lease of exclusive instances takes too long"
-                );
+                tracing::warn!("the disk is slow: extending the lease of exclusive instances takes too long");
                 self.writing = Some(writing);
             }
         }

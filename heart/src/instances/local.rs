@@ -253,36 +253,26 @@ impl LocalInstance {
             ports_lost: 0,
             is_over_quota: false,
             clear_reason: None,
-            awake: WakeState {
-                last_request: None,
-                until: None,
-            },
+            awake: WakeState { last_request: None, until: None },
         }
     }
 
     /// Why it is not running, or will not be running once its process has been stopped.
     pub const fn failure(&self) -> Option<&Failure> {
         match &self.condition {
-            Condition::Failing { failure, .. }
-            | Condition::Stopping {
-                reason: StopReason::Failed(failure),
-                ..
-            } => Some(failure),
+            Condition::Failing { failure, .. } | Condition::Stopping { reason: StopReason::Failed(failure), .. } => {
+                Some(failure)
+            }
             Condition::Idle
             | Condition::Starting(_)
             | Condition::Running { .. }
-            | Condition::Stopping {
-                reason: StopReason::NotWanted,
-                ..
-            } => self.entry.failure.as_ref(),
+            | Condition::Stopping { reason: StopReason::NotWanted, .. } => self.entry.failure.as_ref(),
         }
     }
 
     /// True if its process is being stopped only to start again immediately on another port.
     pub fn tries_another_port(&self) -> bool {
-        let is_taken = self
-            .failure()
-            .is_some_and(|failure| failure.code == FailureCode::PortTaken);
+        let is_taken = self.failure().is_some_and(|failure| failure.code == FailureCode::PortTaken);
         is_taken && self.condition != Condition::Idle && self.ports_lost + 1 < PORT_TRIES
     }
 
@@ -305,11 +295,9 @@ impl Local {
             .filter_map(|held| match &held.condition {
                 Condition::Idle => earliest(held.retry_at, held.retry_removal_at, now),
                 Condition::Starting(_) | Condition::Failing { .. } => None,
-                Condition::Running { since, .. } => earliest(
-                    (held.entry.restarts > 0).then(|| since.after(STABLE_AFTER)),
-                    held.awake.until,
-                    now,
-                ),
+                Condition::Running { since, .. } => {
+                    earliest((held.entry.restarts > 0).then(|| since.after(STABLE_AFTER)), held.awake.until, now)
+                }
                 Condition::Stopping { kill_at, .. } => Some(*kill_at),
             })
             .filter(|at| *at > now)
@@ -318,11 +306,7 @@ impl Local {
 }
 
 fn earliest(one: Option<Moment>, other: Option<Moment>, now: Moment) -> Option<Moment> {
-    [one, other]
-        .into_iter()
-        .flatten()
-        .filter(|at| *at > now)
-        .min()
+    [one, other].into_iter().flatten().filter(|at| *at > now).min()
 }
 
 /// How long after the grace period the heart itself kills a process. Normally, its shim has already killed it at the

@@ -65,10 +65,7 @@ pub(crate) async fn guard(executor: Executor) {
             }
         }
     };
-    if let Err(error) = thread::Builder::new()
-        .name("memory".to_owned())
-        .spawn(watch)
-    {
+    if let Err(error) = thread::Builder::new().name("memory".to_owned()).spawn(watch) {
         tracing::error!(%error, "could not watch the memory: only the kernel ends processes when it runs out");
     }
     executor.shutdown.cancelled().await;
@@ -78,8 +75,7 @@ pub(crate) async fn guard(executor: Executor) {
 fn check(groups: &Groups, directories: &Directories) -> Option<Duration> {
     let (budget, used) = groups.memory()?;
     let meminfo = fs::read_to_string("/proc/meminfo").ok()?;
-    let [available, swap] =
-        ["MemAvailable:", "SwapFree:"].map(|name| meminfo_field(&meminfo, name));
+    let [available, swap] = ["MemAvailable:", "SwapFree:"].map(|name| meminfo_field(&meminfo, name));
     let free = budget.saturating_sub(used).min(available) + swap;
     let margin = (budget / 10).clamp(MARGIN_BYTES.0, MARGIN_BYTES.1);
     if let Some(headroom) = free.checked_sub(margin) {
@@ -106,10 +102,8 @@ fn list_runs(directories: &Directories) -> (Vec<RunMemory>, Vec<RunFiles>) {
         }
         let specification = StoredSpecification::read(&directory).ok()?.specification;
         let sandbox = specification.sandbox.as_ref()?;
-        let is_server = sandbox.rank.map_or_else(
-            || specification.is_managed_server(),
-            |rank| rank == MemoryRank::Server,
-        );
+        let is_server =
+            sandbox.rank.map_or_else(|| specification.is_managed_server(), |rank| rank == MemoryRank::Server);
         // A command beside an instance is in the group of the instance.
         if is_server || sandbox.beside.is_some() {
             return None;
@@ -155,10 +149,7 @@ fn describe(run: &RunMemory, bytes: u64) -> String {
             "the machine ran out of memory while the build used {size}, and running applications come first: add memory or swap space, or a node with `builds_only`"
         );
     }
-    let RunOwner {
-        name,
-        workspace_stub,
-    } = &run.owner;
+    let RunOwner { name, workspace_stub } = &run.owner;
     let workspace = match workspace_stub.as_str() {
         DEFAULT_WORKSPACE => String::new(),
         stub => format!(" --workspace {stub}"),
@@ -171,10 +162,7 @@ fn describe(run: &RunMemory, bytes: u64) -> String {
 fn end(run: &RunFiles, cause: &str) {
     // The cause must be on disk before the run ends, and a busy disk would let it grow meanwhile.
     signal(&run.group, Signal::STOP);
-    tracing::warn!(
-        cause,
-        "memory is nearly exhausted: killing the processes of a run"
-    );
+    tracing::warn!(cause, "memory is nearly exhausted: killing the processes of a run");
     if let Err(error) = fs::write(run.directory.join(EVICTED_MARKER), cause) {
         tracing::warn!(%error, "could not record why a run is ended");
     }
@@ -193,10 +181,7 @@ mod tests {
 
     fn run(name: &str, bytes: u64) -> RunMemory {
         RunMemory {
-            owner: RunOwner {
-                workspace_stub: DEFAULT_WORKSPACE.to_owned(),
-                name: name.to_owned(),
-            },
+            owner: RunOwner { workspace_stub: DEFAULT_WORKSPACE.to_owned(), name: name.to_owned() },
             is_build: false,
             bytes,
         }
@@ -211,10 +196,7 @@ mod tests {
 
     #[test]
     fn build_is_chosen_before_a_larger_site() {
-        let build = RunMemory {
-            is_build: true,
-            ..run("blog", 40)
-        };
+        let build = RunMemory { is_build: true, ..run("blog", 40) };
 
         assert_eq!(choose(&[run("shop", 700), build], 64), Some((1, 40)));
     }

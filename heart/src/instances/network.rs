@@ -38,14 +38,8 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Writes a text to a file that all users can read, and returns its mount at `sandbox_path`.
-pub(crate) fn mount_text(
-    directory: &WorkDirectory,
-    sandbox_path: &str,
-    text: &str,
-) -> io::Result<Mount> {
-    let path = directory
-        .root()
-        .join(Path::new(sandbox_path).file_name().unwrap_or_default());
+pub(crate) fn mount_text(directory: &WorkDirectory, sandbox_path: &str, text: &str) -> io::Result<Mount> {
+    let path = directory.root().join(Path::new(sandbox_path).file_name().unwrap_or_default());
     // Without root, the last run may have changed its mode.
     host::remove_if_present(&path)?;
     fs::write(&path, text)?;
@@ -56,12 +50,8 @@ pub(crate) fn mount_text(
 /// The addresses in the machine's list of name servers.
 pub(crate) fn name_servers() -> Vec<IpAddr> {
     let text = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
-    let lines = text
-        .lines()
-        .filter_map(|line| line.strip_prefix("nameserver"));
-    let servers: BTreeSet<IpAddr> = lines
-        .filter_map(|rest| rest.split_whitespace().next()?.parse().ok())
-        .collect();
+    let lines = text.lines().filter_map(|line| line.strip_prefix("nameserver"));
+    let servers: BTreeSet<IpAddr> = lines.filter_map(|rest| rest.split_whitespace().next()?.parse().ok()).collect();
     servers.into_iter().collect()
 }
 
@@ -70,12 +60,8 @@ pub(crate) fn name_servers() -> Vec<IpAddr> {
 /// Returns true if it has changed.
 fn write_boundary(file: &Path, mut boundary: Boundary) -> io::Result<bool> {
     boundary.closed.extend(own_addresses()?);
-    let servers = name_servers()
-        .into_iter()
-        .filter(|server| !server.is_loopback());
-    boundary
-        .open
-        .extend(servers.map(|server| SocketAddr::new(server, DNS_PORT)));
+    let servers = name_servers().into_iter().filter(|server| !server.is_loopback());
+    boundary.open.extend(servers.map(|server| SocketAddr::new(server, DNS_PORT)));
     let text = serde_json::to_vec(&boundary)?;
     if fs::read(file).is_ok_and(|saved| saved == text) {
         return Ok(false);
@@ -118,11 +104,7 @@ pub(crate) async fn follow_boundary(
 }
 
 /// Keeps the files of peers and the gates of databases up to date, until the heart shuts down.
-pub(crate) async fn follow(
-    directories: Directories,
-    mut assignments: Assignments,
-    shutdown: CancellationToken,
-) {
+pub(crate) async fn follow(directories: Directories, mut assignments: Assignments, shutdown: CancellationToken) {
     let mut ticker = host::aligned_ticker(RETRY_INTERVAL);
     let (mut written, mut last_error) = (None::<AllPeers>, None);
     loop {
@@ -144,13 +126,10 @@ pub(crate) async fn follow(
             continue;
         }
         let before = written.take().unwrap_or_default();
-        let changed = wanted
-            .iter()
-            .filter(|(id, peers)| before.get(id) != Some(peers));
+        let changed = wanted.iter().filter(|(id, peers)| before.get(id) != Some(peers));
         let changed: Vec<InstanceId> = changed.map(|(id, _)| *id).collect();
         let (files, ids) = (directories.clone(), changed.clone());
-        let update =
-            host::blocking(move || write_peers(&files, &wanted, &ids).map(|()| wanted)).await;
+        let update = host::blocking(move || write_peers(&files, &wanted, &ids).map(|()| wanted)).await;
         nudge(&directories, changed).await;
         match update {
             Ok(wanted) => (written, last_error) = (Some(wanted), None),
@@ -176,40 +155,21 @@ impl FirewallKeeper {
         let Some(assignment) = self.assignments.borrow().clone() else {
             return Ok(());
         };
-        let Self {
-            firewall, snapshot, ..
-        } = self.clone();
+        let Self { firewall, snapshot, .. } = self.clone();
         let update = host::spawn_blocking(move || {
-            firewall.update(&assignment, || {
-                snapshot
-                    .borrow()
-                    .instances
-                    .iter()
-                    .map(|one| (one.id, one.port))
-                    .collect()
-            });
-            let networks = || {
-                assignment
-                    .instances
-                    .iter()
-                    .filter_map(|instance| instance.network.as_ref())
-            };
+            firewall.update(&assignment, || snapshot.borrow().instances.iter().map(|one| (one.id, one.port)).collect());
+            let networks = || assignment.instances.iter().filter_map(|instance| instance.network.as_ref());
             if networks().any(|network| network.is_confined) {
                 firewall.offer_ipv6();
             }
-            networks()
-                .next()
-                .map_or(Ok(()), |_| firewall.masquerade(Family::V4))
+            networks().next().map_or(Ok(()), |_| firewall.masquerade(Family::V4))
         });
         update.await?
     }
 
     /// Updates and repairs the rules until the heart shuts down.
     pub(crate) async fn follow(mut self, shutdown: CancellationToken) {
-        let (mut ticker, changes) = (
-            host::ticker(crate::firewall::CHECK_INTERVAL),
-            RuleChanges::subscribe(),
-        );
+        let (mut ticker, changes) = (host::ticker(crate::firewall::CHECK_INTERVAL), RuleChanges::subscribe());
         let mut last_error = None;
         let mut pace = host::ticker(UPDATE_INTERVAL);
         loop {
@@ -238,17 +198,11 @@ type AllPeers = BTreeMap<InstanceId, Vec<Peer>>;
 
 fn peers_of(assignment: &Assignment) -> AllPeers {
     let instances = assignment.instances.iter();
-    instances
-        .filter_map(|one| Some((one.id, one.network.as_ref()?.peers.clone())))
-        .collect()
+    instances.filter_map(|one| Some((one.id, one.network.as_ref()?.peers.clone()))).collect()
 }
 
 /// Writes the files that have changed, and removes those of other instances.
-fn write_peers(
-    directories: &Directories,
-    wanted: &AllPeers,
-    changed: &[InstanceId],
-) -> io::Result<()> {
+fn write_peers(directories: &Directories, wanted: &AllPeers, changed: &[InstanceId]) -> io::Result<()> {
     for (id, peers) in changed.iter().filter_map(|id| wanted.get_key_value(id)) {
         let file = directories.peers_of(*id);
         fs::create_dir_all(directories.peers())?;
@@ -257,10 +211,7 @@ fn write_peers(
     }
     for entry in fs::read_dir(directories.peers()).into_iter().flatten() {
         let entry = entry?;
-        let id = entry
-            .file_name()
-            .to_str()
-            .and_then(|name| name.parse().ok());
+        let id = entry.file_name().to_str().and_then(|name| name.parse().ok());
         if id.is_none_or(|id| !wanted.contains_key(&InstanceId(id))) {
             fs::remove_file(entry.path())?;
         }

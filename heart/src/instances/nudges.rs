@@ -18,10 +18,7 @@ use crate::machine::listening::listening_ports;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Nudges the forwarders of these instances.
-pub(super) async fn nudge(
-    directories: &Directories,
-    instances: impl IntoIterator<Item = InstanceId>,
-) {
+pub(super) async fn nudge(directories: &Directories, instances: impl IntoIterator<Item = InstanceId>) {
     for id in instances {
         // A forwarder that starts later looks by itself.
         local::nudge(directories.instance(id).root()).await.ok();
@@ -29,15 +26,8 @@ pub(super) async fn nudge(
 }
 
 /// Nudges the clients of managed servers when one begins or ceases to listen, or the firewall changes.
-pub(crate) async fn watch_servers(
-    directories: Directories,
-    mut assignments: Assignments,
-    shutdown: CancellationToken,
-) {
-    let (mut ticker, rules) = (
-        host::aligned_ticker(POLL_INTERVAL),
-        RuleChanges::subscribe(),
-    );
+pub(crate) async fn watch_servers(directories: Directories, mut assignments: Assignments, shutdown: CancellationToken) {
+    let (mut ticker, rules) = (host::aligned_ticker(POLL_INTERVAL), RuleChanges::subscribe());
     let (mut clients, mut listening, mut has_new_rules) = (BTreeMap::new(), BTreeSet::new(), false);
     assignments.mark_changed();
     loop {
@@ -67,8 +57,7 @@ fn clients_by_port(assignment: &Assignment) -> BTreeMap<u16, Vec<InstanceId>> {
     for instance in &assignment.instances {
         for peer in instance.network.iter().flat_map(|network| &network.peers) {
             let primary = peer.targets.iter().take(peer.fails_over.into());
-            let primary =
-                primary.filter_map(|target| target.parse().as_ref().map(SocketAddr::port).ok());
+            let primary = primary.filter_map(|target| target.parse().as_ref().map(SocketAddr::port).ok());
             for port in primary.chain(peer.local_port) {
                 clients.entry(port).or_default().push(instance.id);
             }

@@ -69,10 +69,7 @@ pub(crate) fn begin(
 ) -> OutputFrames {
     let (sender, frames) = mpsc::channel(QUEUED_CHUNKS);
     let cancelled = executor.shutdown.child_token();
-    let answer = OutputFrames {
-        frames,
-        _until_read: cancelled.clone().drop_guard(),
-    };
+    let answer = OutputFrames { frames, _until_read: cancelled.clone().drop_guard() };
     let job = run.job;
     if let Some(job) = job {
         executor.attended.begin(job, cancelled.clone());
@@ -116,18 +113,14 @@ async fn run_command(
 ) -> Result<RunEnd, Failure> {
     let (mut assigned, terminal) = (run.assigned, run.terminal);
     let (beside, is_delegated) = (run.beside, run.is_delegated);
-    let _toolchains = executor
-        .hold_toolchains(Some(&assigned.runtime), cancelled)
-        .await?;
+    let _toolchains = executor.hold_toolchains(Some(&assigned.runtime), cancelled).await?;
     if is_delegated {
         executor.make_empty_directory(&assigned).await?;
     } else if beside.is_none() {
         executor.make_directory(&assigned, cancelled).await?;
     }
     let freezer = is_delegated.then(|| super::freeze::serve(executor, &mut assigned));
-    let _freezer = freezer
-        .transpose()
-        .map_err(not_started("create its socket"))?;
+    let _freezer = freezer.transpose().map_err(not_started("create its socket"))?;
     let streams = terminal.as_ref().map_or_else(open_pipes, open_terminal);
     let (theirs, ours) = streams.map_err(not_started("create pipes or a terminal"))?;
     let flush_delay = terminal.as_ref().map_or(MAX_DURATION, |_| FLUSH_DELAY);
@@ -137,27 +130,13 @@ async fn run_command(
     let directory = executor.directories.instance(assigned.id);
     let secrets = environment::secrets_of(&assigned);
     let masks = host::spawn_blocking(move || Masks::of(secrets.masked()).map(Arc::new));
-    let masks = masks
-        .await
-        .map_err(not_started("prepare the masking of secrets"))?;
-    let one_off = OneOff {
-        command: run.command,
-        streams: theirs,
-        is_delegated,
-    };
+    let masks = masks.await.map_err(not_started("prepare the masking of secrets"))?;
+    let one_off = OneOff { command: run.command, streams: theirs, is_delegated };
     let process = match beside {
         Some(id) => executor.start_in_instance(id, &assigned, one_off).await?,
-        None => {
-            executor
-                .start(standalone_launch(assigned, one_off, cancelled))
-                .await?
-        }
+        None => executor.start(standalone_launch(assigned, one_off, cancelled)).await?,
     };
-    let ParentStreams {
-        input: writer,
-        outputs,
-        size,
-    } = ours;
+    let ParentStreams { input: writer, outputs, size } = ours;
     let disconnected = cancelled.clone();
     let input_task = host::spawn(async move {
         let writer = forward_input(input, writer, size).await;
@@ -169,15 +148,7 @@ async fn run_command(
         let keep_output = run.keeps_output && kind == FrameKind::Output;
         let masks = masks.clone().filter(|_| !keep_output);
         let masker = masks.map(Masker::new);
-        host::spawn(print(
-            kind,
-            file,
-            Masking {
-                masker,
-                flush_delay,
-            },
-            sender.clone(),
-        ))
+        host::spawn(print(kind, file, Masking { masker, flush_delay }, sender.clone()))
     });
     follow(&process, output_tasks.collect(), cancelled).await;
     // Keep the command's input open until here: otherwise, a program could mistake half of a dump for a complete one.
@@ -186,20 +157,11 @@ async fn run_command(
 }
 
 fn not_started<E: std::fmt::Display>(action: &str) -> impl FnOnce(E) -> Failure {
-    move |error| {
-        crate::failure::failure(
-            FailureCode::LaunchFailed,
-            format!("could not {action}: {error}"),
-        )
-    }
+    move |error| crate::failure::failure(FailureCode::LaunchFailed, format!("could not {action}: {error}"))
 }
 
 /// Waits until a process has ended and all of its output has been sent.
-async fn follow(
-    process: &ProcessRecord,
-    output_tasks: Vec<JoinHandle<()>>,
-    cancelled: &CancellationToken,
-) {
+async fn follow(process: &ProcessRecord, output_tasks: Vec<JoinHandle<()>>, cancelled: &CancellationToken) {
     let ended = runs::wait(&process.shim);
     tokio::pin!(ended);
     tokio::select! {
@@ -219,11 +181,7 @@ async fn follow(
 }
 
 /// The launch of a command in its own instance.
-fn standalone_launch(
-    assigned: AssignedInstance,
-    one_off: OneOff,
-    cancelled: &CancellationToken,
-) -> Launch {
+fn standalone_launch(assigned: AssignedInstance, one_off: OneOff, cancelled: &CancellationToken) -> Launch {
     Launch {
         needs_startup: !assigned.startup.is_empty(),
         assigned,
@@ -239,14 +197,10 @@ fn standalone_launch(
 fn end_of(run_directory: &std::path::Path) -> RunEnd {
     let record = ExitRecord::read(run_directory).ok().flatten();
     match record.map(|record| record.ending) {
-        Some(Ending::Exited { code }) => RunEnd {
-            code: u8::try_from(code).ok(),
-            message: None,
-        },
-        Some(Ending::Signalled { signal }) => RunEnd {
-            code: u8::try_from(signal.saturating_add(128)).ok(),
-            message: None,
-        },
+        Some(Ending::Exited { code }) => RunEnd { code: u8::try_from(code).ok(), message: None },
+        Some(Ending::Signalled { signal }) => {
+            RunEnd { code: u8::try_from(signal.saturating_add(128)).ok(), message: None }
+        }
         Some(Ending::LaunchFailed { message }) => RunEnd::failed(message),
         None => RunEnd::failed("it was killed, together with its supervisor"),
     }
@@ -262,27 +216,18 @@ struct ParentStreams {
 
 fn open_pipes() -> io::Result<(Streams, ParentStreams)> {
     let pipe = || pipe_with(PipeFlags::CLOEXEC);
-    let ((read_input, input), (output, write_output), (errors, write_errors)) =
-        (pipe()?, pipe()?, pipe()?);
+    let ((read_input, input), (output, write_output), (errors, write_errors)) = (pipe()?, pipe()?, pipe()?);
     let theirs = Streams::new([read_input, write_output, write_errors], false);
     let ours = ParentStreams {
         input: Some(input.into()),
-        outputs: vec![
-            (FrameKind::Output, output.into()),
-            (FrameKind::Errors, errors.into()),
-        ],
+        outputs: vec![(FrameKind::Output, output.into()), (FrameKind::Errors, errors.into())],
         size: None,
     };
     Ok((theirs, ours))
 }
 
 fn open_terminal(terminal: &Terminal) -> io::Result<(Streams, ParentStreams)> {
-    let size = Winsize {
-        ws_row: terminal.size.rows,
-        ws_col: terminal.size.columns,
-        ws_xpixel: 0,
-        ws_ypixel: 0,
-    };
+    let size = Winsize { ws_row: terminal.size.rows, ws_col: terminal.size.columns, ws_xpixel: 0, ws_ypixel: 0 };
     let pair = openpty(Some(&size), None)?;
     for end in [&pair.master, &pair.slave] {
         rustix::io::fcntl_setfd(end, rustix::io::FdFlags::CLOEXEC)?;
@@ -331,11 +276,7 @@ async fn forward_input(
                         tcsetwinsize(terminal, size).unwrap_or_default();
                     }
                 }
-                FrameKind::InputEnd
-                | FrameKind::Begin
-                | FrameKind::Output
-                | FrameKind::Errors
-                | FrameKind::End => {}
+                FrameKind::InputEnd | FrameKind::Begin | FrameKind::Output | FrameKind::Errors | FrameKind::End => {}
             }
         }
     }
@@ -352,10 +293,7 @@ struct Masking {
 async fn print(
     kind: FrameKind,
     mut file: File,
-    Masking {
-        mut masker,
-        flush_delay,
-    }: Masking,
+    Masking { mut masker, flush_delay }: Masking,
     sender: mpsc::Sender<Bytes>,
 ) {
     let (chunks, mut receiver) = mpsc::channel::<Vec<u8>>(QUEUED_CHUNKS);

@@ -53,11 +53,8 @@ enum DesiredState {
 
 /// Lists what to do, ordered by ID, first for instances and then for builds.
 pub fn plan(assignment: &Assignment, local: &Local, now: Moment) -> Vec<HeartAction> {
-    let assigned: BTreeMap<InstanceId, &AssignedInstance> = assignment
-        .instances
-        .iter()
-        .map(|instance| (instance.id, instance))
-        .collect();
+    let assigned: BTreeMap<InstanceId, &AssignedInstance> =
+        assignment.instances.iter().map(|instance| (instance.id, instance)).collect();
     let instances = local.instances.iter().filter_map(|(id, actual)| {
         let desired = desired_state(assigned.get(id).copied(), actual, local.fence);
         plan_instance(*id, actual, desired, now)
@@ -67,25 +64,15 @@ pub fn plan(assignment: &Assignment, local: &Local, now: Moment) -> Vec<HeartAct
 
 /// When the heart itself kills a process that is told to end at `now`.
 pub fn kill_at(assignment: &Assignment, local: &Local, id: InstanceId, now: Moment) -> Moment {
-    let is_exclusive = assignment
-        .instances
-        .iter()
-        .any(|assigned| assigned.id == id && assigned.exclusive);
+    let is_exclusive = assignment.instances.iter().any(|assigned| assigned.id == id && assigned.exclusive);
     if is_exclusive && local.fence == Fence::Closed {
         return now.after(FENCE_GRACE);
     }
-    let grace = local
-        .instances
-        .get(&id)
-        .map_or(Span(0), |actual| actual.entry.grace);
+    let grace = local.instances.get(&id).map_or(Span(0), |actual| actual.entry.grace);
     now.after(grace).after(KILL_MARGIN)
 }
 
-fn desired_state(
-    assigned: Option<&AssignedInstance>,
-    actual: &LocalInstance,
-    fence: Fence,
-) -> DesiredState {
+fn desired_state(assigned: Option<&AssignedInstance>, actual: &LocalInstance, fence: Fence) -> DesiredState {
     let Some(assigned) = assigned else {
         return DesiredState::Gone;
     };
@@ -99,20 +86,13 @@ fn desired_state(
     };
     match assigned.goal {
         InstanceGoal::Registered => DesiredState::LaidOut,
-        InstanceGoal::Running if actual.stays_asleep() || actual.entry.is_finished => {
-            DesiredState::LaidOut
-        }
+        InstanceGoal::Running if actual.stays_asleep() || actual.entry.is_finished => DesiredState::LaidOut,
         InstanceGoal::Running if assigned.exclusive && !is_allowed => DesiredState::LaidOut,
         InstanceGoal::Running => DesiredState::Running,
     }
 }
 
-fn plan_instance(
-    id: InstanceId,
-    actual: &LocalInstance,
-    desired: DesiredState,
-    now: Moment,
-) -> Option<HeartAction> {
+fn plan_instance(id: InstanceId, actual: &LocalInstance, desired: DesiredState, now: Moment) -> Option<HeartAction> {
     if let Some(work) = actual.work {
         let is_wanted = match work {
             Work::LayingOut => desired != DesiredState::Gone,
@@ -122,25 +102,16 @@ fn plan_instance(
         return (!is_wanted).then_some(HeartAction::GiveUp(id));
     }
     match (&actual.condition, desired) {
-        (Condition::Stopping { kill_at, .. }, _) => {
-            (*kill_at <= now).then_some(HeartAction::Kill(id))
-        }
+        (Condition::Stopping { kill_at, .. }, _) => (*kill_at <= now).then_some(HeartAction::Kill(id)),
         (Condition::Failing { .. }, _)
-        | (
-            Condition::Starting(_) | Condition::Running { .. },
-            DesiredState::Gone | DesiredState::LaidOut,
-        ) => Some(HeartAction::Stop(id)),
+        | (Condition::Starting(_) | Condition::Running { .. }, DesiredState::Gone | DesiredState::LaidOut) => {
+            Some(HeartAction::Stop(id))
+        }
         (Condition::Starting(_) | Condition::Running { .. }, DesiredState::Running) => None,
-        (Condition::Idle, _) if actual.clear_reason.is_some() => {
-            Some(HeartAction::ClearTemporary(id))
-        }
+        (Condition::Idle, _) if actual.clear_reason.is_some() => Some(HeartAction::ClearTemporary(id)),
         (Condition::Idle, _) if !actual.is_due(now) && desired != DesiredState::Gone => None,
-        (Condition::Idle, DesiredState::Gone) => {
-            actual.is_removable(now).then_some(HeartAction::Remove(id))
-        }
-        (Condition::Idle, DesiredState::LaidOut | DesiredState::Running)
-            if !actual.entry.is_laid_out =>
-        {
+        (Condition::Idle, DesiredState::Gone) => actual.is_removable(now).then_some(HeartAction::Remove(id)),
+        (Condition::Idle, DesiredState::LaidOut | DesiredState::Running) if !actual.entry.is_laid_out => {
             Some(HeartAction::LayOut(id))
         }
         (Condition::Idle, DesiredState::LaidOut) => None,
@@ -148,19 +119,14 @@ fn plan_instance(
     }
 }
 
-fn plan_builds<'a>(
-    assignment: &'a Assignment,
-    local: &'a Local,
-) -> impl Iterator<Item = HeartAction> + 'a {
+fn plan_builds<'a>(assignment: &'a Assignment, local: &'a Local) -> impl Iterator<Item = HeartAction> + 'a {
     let to_start = assignment
         .builds
         .iter()
         .filter(|build| {
             // A deployment's job first has a build and later release commands, perhaps on the same node.
             let actual = local.builds.get(&build.job);
-            actual.is_none_or(|actual| {
-                actual.is_release != build.is_release && is_final(&actual.state)
-            })
+            actual.is_none_or(|actual| actual.is_release != build.is_release && is_final(&actual.state))
         })
         .map(|build| HeartAction::Build(build.job));
     let end = local.builds.iter().filter_map(|(job, actual)| {
@@ -169,9 +135,7 @@ fn plan_builds<'a>(
             _ if is_assigned => None,
             BuildState::Running if actual.is_aborted => None,
             BuildState::Running => Some(HeartAction::AbortBuild(*job)),
-            BuildState::Succeeded { .. } | BuildState::Failed { .. } => {
-                Some(HeartAction::ForgetBuild(*job))
-            }
+            BuildState::Succeeded { .. } | BuildState::Failed { .. } => Some(HeartAction::ForgetBuild(*job)),
         }
     });
     to_start.chain(end)

@@ -25,9 +25,7 @@ use crate::machine::processes::ProcessIdentity;
 use crate::process::shim::{LogLimits, Secrets, Spawner, Specification, Started};
 use crate::sandbox::build::SITE;
 use crate::sandbox::group::Groups;
-use crate::sandbox::{
-    Files, LAYER_WORK, MemoryRank, Mount, PLATFORM, Priority, Sandbox, apparmor, chown_all, quota,
-};
+use crate::sandbox::{Files, LAYER_WORK, MemoryRank, Mount, PLATFORM, Priority, Sandbox, apparmor, chown_all, quota};
 
 /// Directories for temporary files; the last one is where Debian's PHP stores sessions.
 const TEMPORARY: [&str; 3] = ["/tmp", "/var/tmp", "/var/lib/php/sessions"];
@@ -99,23 +97,17 @@ pub fn sample(config: &Config, spawner: &Spawner) -> Result<Sandbox, String> {
 
 /// The reason why there are no sandboxes for ordinary users of Ubuntu 24.04 and later.
 fn blocked_by_apparmor() -> Option<String> {
-    let setting =
-        fs::read_to_string("/proc/sys/kernel/apparmor_restrict_unprivileged_userns").ok()?;
+    let setting = fs::read_to_string("/proc/sys/kernel/apparmor_restrict_unprivileged_userns").ok()?;
     (setting.trim() == "1" && !geteuid().is_root()).then(|| {
-        "AppArmor forbids user namespaces; the package of Paasmaker has a profile that allows them for /usr/bin/pm".to_owned()
+        "AppArmor forbids user namespaces; the package of Paasmaker has a profile that allows them for /usr/bin/pm"
+            .to_owned()
     })
 }
 
 /// The consequences of having no sandboxes.
 fn describe_exposure(reason: &str) -> String {
-    let rights = if geteuid().is_root() {
-        ", run as root, and can read the keys of the cluster"
-    } else {
-        ""
-    };
-    format!(
-        "applications can see the files and processes of each other and of this machine{rights}: {reason}"
-    )
+    let rights = if geteuid().is_root() { ", run as root, and can read the keys of the cluster" } else { "" };
+    format!("applications can see the files and processes of each other and of this machine{rights}: {reason}")
 }
 
 /// A record that such sandboxes could be built since the machine was booted.
@@ -147,26 +139,23 @@ impl NodeProbe<'_> {
         } else {
             match self.has_quotas() {
                 Ok(has_quotas) => planner.has_quotas = has_quotas,
-                Err(error) => planner.limitations.push(format!(
-                    "disk space is measured, but not limited by quotas: {error}"
-                )),
+                Err(error) => {
+                    planner.limitations.push(format!("disk space is measured, but not limited by quotas: {error}"))
+                }
             }
         }
         if let Err(error) = apparmor::load_profile() {
-            planner.limitations.push(format!(
-                "the machine's AppArmor profiles apply to programs in sandboxes: {error}"
-            ));
+            planner
+                .limitations
+                .push(format!("the machine's AppArmor profiles apply to programs in sandboxes: {error}"));
         }
         let mut reasons = Vec::new();
         for files in [assignment::Files::Layered, assignment::Files::Copied] {
             planner.files = files;
             match self.probe(&planner) {
                 Ok(()) => {
-                    let limitation =
-                        |reason| format!("each instance has a copy of its package: {reason}");
-                    planner
-                        .limitations
-                        .extend(reasons.into_iter().map(limitation));
+                    let limitation = |reason| format!("each instance has a copy of its package: {reason}");
+                    planner.limitations.extend(reasons.into_iter().map(limitation));
                     return Ok(planner);
                 }
                 Err(reason) => reasons.push(reason),
@@ -200,9 +189,7 @@ impl NodeProbe<'_> {
         let directory = planner.directories.sandbox_probe();
         let record_path = planner.directories.probe_record();
         let record = ProbeRecord::of(planner.files).map_err(|error| error.to_string())?;
-        let result = self
-            .run_in(planner)
-            .unwrap_or_else(|error| Err(error.to_string()));
+        let result = self.run_in(planner).unwrap_or_else(|error| Err(error.to_string()));
         if let Err(error) = remove_if_present(directory.root()) {
             tracing::warn!(%error, "could not remove the files of the sandbox test");
         }
@@ -210,9 +197,9 @@ impl NodeProbe<'_> {
         let stored = stored.and_then(|text| serde_json::from_slice::<ProbeRecord>(&text).ok());
         let is_known = |reason: &str| {
             let full = io::Error::from_raw_os_error(NO_SPACE).to_string();
-            stored.as_ref().is_some_and(|stored| {
-                stored == &record || (stored.files == record.files && reason.contains(&full))
-            })
+            stored
+                .as_ref()
+                .is_some_and(|stored| stored == &record || (stored.files == record.files && reason.contains(&full)))
         };
         match result {
             Err(reason) if is_known(&reason) => {
@@ -286,17 +273,14 @@ impl SandboxPlanner {
         let groups = match Groups::prepare(self.directories.root()) {
             Ok(groups) => groups,
             Err(reason) => {
-                return self
-                    .limitations
-                    .push(format!("limits are not enforced: {reason}"));
+                return self.limitations.push(format!("limits are not enforced: {reason}"));
             }
         };
         self.limitations.extend(groups.missing_controllers().into_iter().map(|controller| {
             format!("`limits.{controller}` is not enforced: the kernel does not offer this cgroup controller")
         }));
         if let Err(error) = groups.limit_memory() {
-            self.limitations
-                .push(format!("applications together can use all memory: {error}"));
+            self.limitations.push(format!("applications together can use all memory: {error}"));
         }
         self.groups = Some(groups);
     }
@@ -389,10 +373,7 @@ impl SandboxPlanner {
         let heart = self.directories.root();
         let relative = |path: PathBuf| path.strip_prefix(heart).map(Path::to_owned).unwrap_or(path);
         let files = match directory.layer().is_dir() && self.has_layers() {
-            true => Files::Layered {
-                tree: relative(directory.tree()),
-                layer: relative(directory.layer()),
-            },
+            true => Files::Layered { tree: relative(directory.tree()), layer: relative(directory.layer()) },
             false => Files::Own(relative(directory.code())),
         };
         let quota = match &files {
@@ -416,10 +397,7 @@ impl SandboxPlanner {
         for host in &self.settings.host_directories {
             let HostDirectory { path, is_writable } = host;
             if path.exists() {
-                mounts.push(Mount {
-                    is_writable: *is_writable,
-                    ..system::read_only_mount(path.clone())
-                });
+                mounts.push(Mount { is_writable: *is_writable, ..system::read_only_mount(path.clone()) });
             }
         }
         Ok(Sandbox {
@@ -438,20 +416,13 @@ impl SandboxPlanner {
             mounts,
             hidden: self.settings.hidden.clone(),
             limits: inputs.limits,
-            group: self
-                .groups
-                .as_ref()
-                .map(|groups| groups.group(inputs.priority, &inputs.run)),
+            group: self.groups.as_ref().map(|groups| groups.group(inputs.priority, &inputs.run)),
             quota,
         })
     }
 
     /// Creates the layer for the instance's changes.
-    pub(crate) fn make_layer(
-        &self,
-        directory: &WorkDirectory,
-        user: Option<u32>,
-    ) -> io::Result<()> {
+    pub(crate) fn make_layer(&self, directory: &WorkDirectory, user: Option<u32>) -> io::Result<()> {
         let partial = directory.partial_layer();
         for stale in [&partial, &directory.layer()] {
             remove_if_present(stale)?;
@@ -467,11 +438,7 @@ impl SandboxPlanner {
     }
 
     /// Creates the directory that is `/tmp` inside, and gives a copy of the package to the application's user.
-    pub(crate) fn make_writable(
-        &self,
-        directory: &WorkDirectory,
-        user: Option<u32>,
-    ) -> io::Result<()> {
+    pub(crate) fn make_writable(&self, directory: &WorkDirectory, user: Option<u32>) -> io::Result<()> {
         let temporary = directory.temporary();
         fs::create_dir_all(&temporary)?;
         // The usual mode of `/tmp`.
@@ -479,11 +446,7 @@ impl SandboxPlanner {
         set_owner(&temporary, user)?;
         // If it was unpacked when the node had no sandboxes, the copy belongs to the heart.
         let code = directory.code();
-        if code.is_dir() {
-            chown_all(&code, user)
-        } else {
-            Ok(())
-        }
+        if code.is_dir() { chown_all(&code, user) } else { Ok(()) }
     }
 
     /// The control groups of all runs, if the node has them.

@@ -24,10 +24,7 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(30);
 static CHECKS: Semaphore = Semaphore::const_new(8);
 
 /// Checks that this node has the directories, and that they belong to the application's user.
-pub(crate) async fn check(
-    directories: &[SharedDirectory],
-    user: Option<u32>,
-) -> Result<(), Failure> {
+pub(crate) async fn check(directories: &[SharedDirectory], user: Option<u32>) -> Result<(), Failure> {
     for directory in directories {
         let checking = async {
             let permit = CHECKS.acquire().await.map_err(io::Error::other)?;
@@ -41,15 +38,9 @@ pub(crate) async fn check(
         let reason = match tokio::time::timeout(RESPONSE_LIMIT, checking).await {
             Ok(Ok(())) => continue,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!(
-                "the storage at {} does not respond",
-                directory.mount_point.display()
-            ),
+            Err(_) => format!("the storage at {} does not respond", directory.mount_point.display()),
         };
-        let text = format!(
-            "could not use the shared directory `{}` on this node: {reason}",
-            directory.service
-        );
+        let text = format!("could not use the shared directory `{}` on this node: {reason}", directory.service);
         return Err(failure(FailureCode::LaunchFailed, text));
     }
     Ok(())
@@ -59,16 +50,16 @@ pub(crate) async fn check(
 /// may be running.
 fn claim(directory: &SharedDirectory, user: Option<u32>) -> io::Result<()> {
     check_mounted(&directory.mount_point).map_err(|error| {
-        io::Error::other(format!("{error}: mount the shared storage there, or keep the application off this node with `placement`"))
+        io::Error::other(format!(
+            "{error}: mount the shared storage there, or keep the application off this node with `placement`"
+        ))
     })?;
     let agent = geteuid().as_raw();
     let wanted = user.unwrap_or(agent);
     for path in [directory.files(), directory.folder.join(REPLACED_FILES)] {
         let shown = path.display();
         let metadata = fs::metadata(&path).map_err(|error| {
-            io::Error::other(format!(
-                "could not open {shown}: {error}: check that all nodes mount the same storage"
-            ))
+            io::Error::other(format!("could not open {shown}: {error}: check that all nodes mount the same storage"))
         })?;
         let owner = metadata.uid();
         if owner != wanted && owner != agent {
@@ -83,24 +74,17 @@ fn claim(directory: &SharedDirectory, user: Option<u32>) -> io::Result<()> {
 
 /// The mounts for a sandbox.
 pub(crate) fn mounts(directories: &[SharedDirectory]) -> impl Iterator<Item = Mount> {
-    directories
-        .iter()
-        .map(|one| Mount::write(one.files(), sandbox_path(one)))
+    directories.iter().map(|one| Mount::write(one.files(), sandbox_path(one)))
 }
 
 /// The additional mounts for the client of a service, which renames files between the live and the replaced ones.
 pub(crate) fn client_mounts(directories: &[SharedDirectory]) -> impl Iterator<Item = Mount> {
     let folders = Path::new(CLIENT_FOLDERS);
-    directories
-        .iter()
-        .map(|one| Mount::write(&one.folder, folders.join(one.service.as_str())))
+    directories.iter().map(|one| Mount::write(&one.folder, folders.join(one.service.as_str())))
 }
 
 /// Replaces the paths in `PM_SERVICES` with those on the node, for processes without a sandbox.
-pub(crate) fn use_host_paths(
-    directories: &[SharedDirectory],
-    environment: &mut BTreeMap<String, String>,
-) {
+pub(crate) fn use_host_paths(directories: &[SharedDirectory], environment: &mut BTreeMap<String, String>) {
     let quoted = |path: PathBuf| serde_json::json!(path.to_string_lossy()).to_string();
     if let Some(services) = environment.get_mut("PM_SERVICES") {
         for one in directories {

@@ -52,17 +52,11 @@ impl Snapshot {
     }
 }
 
-fn instance_report(
-    id: InstanceId,
-    instance: &LocalInstance,
-    goal: Option<InstanceGoal>,
-) -> InstanceReport {
+fn instance_report(id: InstanceId, instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceReport {
     let state = state(instance, goal);
     let failure = match state {
         // Users still want to know why an instance failed while it is being removed.
-        InstanceState::Failed | InstanceState::Stopping | InstanceState::Stopped => {
-            instance.failure()
-        }
+        InstanceState::Failed | InstanceState::Stopping | InstanceState::Stopped => instance.failure(),
         InstanceState::Running => instance.entry.last_failure.as_ref(),
         _ => None,
     };
@@ -70,15 +64,10 @@ fn instance_report(
         id,
         state,
         port: instance.entry.port,
-        pid: instance
-            .condition
-            .process()
-            .map(|process| process.application.pid),
+        pid: instance.condition.process().map(|process| process.application.pid),
         restarts: instance.entry.restarts,
         failure: failure.cloned(),
-        unready: (state == InstanceState::Running)
-            .then(|| instance.entry.unready.clone())
-            .flatten(),
+        unready: (state == InstanceState::Running).then(|| instance.entry.unready.clone()).flatten(),
         // The reporter adds the usage (`sandbox::Watched`), because it changes constantly.
         usage: None,
     }
@@ -105,10 +94,7 @@ fn state(instance: &LocalInstance, goal: Option<InstanceGoal>) -> InstanceState 
         _ if instance.tries_another_port() => InstanceState::Starting,
         Condition::Running { .. } => InstanceState::Running,
         Condition::Failing { .. } => InstanceState::Failed,
-        Condition::Stopping {
-            reason: StopReason::Failed(_),
-            ..
-        } => InstanceState::Failed,
+        Condition::Stopping { reason: StopReason::Failed(_), .. } => InstanceState::Failed,
         Condition::Stopping { .. } => InstanceState::Stopping,
         Condition::Idle => idle_state(instance, goal),
     }

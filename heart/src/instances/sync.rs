@@ -234,11 +234,7 @@ impl MainLoop {
     fn answer_wakes(&self, requests: Vec<WakeRequest>) -> Vec<WakeRequest> {
         let mut waiting = Vec::new();
         for (id, sender) in requests {
-            match self
-                .local
-                .is_awake(id)
-                .or_else(|| self.assignment().is_none().then_some(false))
-            {
+            match self.local.is_awake(id).or_else(|| self.assignment().is_none().then_some(false)) {
                 // This fails if the router has stopped waiting.
                 Some(is_awake) => sender.send(is_awake).unwrap_or_default(),
                 None => waiting.extend((!sender.is_closed()).then_some((id, sender))),
@@ -307,11 +303,7 @@ impl MainLoop {
 
     fn launch(&mut self, assigned: &AssignedInstance, now: Moment) {
         let id = assigned.id;
-        let is_restart = self
-            .local
-            .instances
-            .get(&id)
-            .is_some_and(|actual| actual.entry.failure.is_some());
+        let is_restart = self.local.instances.get(&id).is_some_and(|actual| actual.entry.failure.is_some());
         if is_restart {
             self.executor.metrics.record_restart();
         }
@@ -341,17 +333,11 @@ impl MainLoop {
     }
 
     fn has_port(&self, id: InstanceId) -> bool {
-        self.local
-            .instances
-            .get(&id)
-            .is_some_and(|instance| instance.entry.port.is_some())
+        self.local.instances.get(&id).is_some_and(|instance| instance.entry.port.is_some())
     }
 
     fn process(&self, id: InstanceId) -> Option<&ProcessRecord> {
-        self.local
-            .instances
-            .get(&id)
-            .and_then(|instance| instance.condition.process())
+        self.local.instances.get(&id).and_then(|instance| instance.condition.process())
     }
 
     fn stop(&self, id: InstanceId) {
@@ -380,11 +366,8 @@ impl MainLoop {
 
     /// Passes all changed entries to the journal, without waiting.
     fn write_journal(&mut self) {
-        let removed: Vec<InstanceId> = self
-            .journal
-            .instances()
-            .filter(|id| !self.local.instances.contains_key(id))
-            .collect();
+        let removed: Vec<InstanceId> =
+            self.journal.instances().filter(|id| !self.local.instances.contains_key(id)).collect();
         for id in removed {
             drop(self.journal.record(id, None));
         }
@@ -399,10 +382,7 @@ impl MainLoop {
         if !is_due || self.housekeeping.is_running {
             return;
         }
-        self.housekeeping = Housekeeping {
-            due: None,
-            is_running: true,
-        };
+        self.housekeeping = Housekeeping { due: None, is_running: true };
         let instances = self
             .local
             .instances
@@ -415,8 +395,5 @@ impl MainLoop {
 }
 
 fn find(assignment: &Assignment, id: InstanceId) -> Option<&AssignedInstance> {
-    assignment
-        .instances
-        .iter()
-        .find(|assigned| assigned.id == id)
+    assignment.instances.iter().find(|assigned| assigned.id == id)
 }

@@ -73,16 +73,9 @@ struct WatchedRun {
 
 impl UsageMonitor {
     /// Measures the instances of `snapshot`, and publishes the results.
-    pub(crate) fn new(
-        executor: Executor,
-        snapshot: watch::Receiver<Snapshot>,
-    ) -> (Self, watch::Receiver<Arc<Usages>>) {
+    pub(crate) fn new(executor: Executor, snapshot: watch::Receiver<Snapshot>) -> (Self, watch::Receiver<Arc<Usages>>) {
         let (usages, seen) = watch::channel(Arc::default());
-        let watched = Self {
-            executor,
-            snapshot,
-            usages,
-        };
+        let watched = Self { executor, snapshot, usages };
         (watched, seen)
     }
 
@@ -131,12 +124,7 @@ impl UsageMonitor {
                 if let Some(failure) = run.quota_failure() {
                     // Reported once: the run has been told to end.
                     run.sandbox = None;
-                    self.executor
-                        .send_event(Event::Outgrown {
-                            instance: *id,
-                            failure,
-                        })
-                        .await;
+                    self.executor.send_event(Event::Outgrown { instance: *id, failure }).await;
                 }
             }
         }
@@ -147,9 +135,7 @@ impl UsageMonitor {
         let usages = runs.iter().filter(|(_, run)| run.sandbox.is_some());
         let usages: Usages = usages.map(|(id, run)| (*id, run.usage.clone())).collect();
         self.usages.send_if_modified(|published| {
-            let count = |usage: &Usage| {
-                usage.unkept.len() + usage.new_databases.len() + usage.misplaced.len()
-            };
+            let count = |usage: &Usage| usage.unkept.len() + usage.new_databases.len() + usage.misplaced.len();
             let known = |id| published.get(id).map_or(0, count);
             let has_news = usages.iter().any(|(id, usage)| count(usage) > known(id));
             *published = Arc::new(usages);
@@ -163,11 +149,7 @@ fn has_started(report: &InstanceReport) -> bool {
 }
 
 /// Forgets runs that have ended, and reads the specifications of new ones.
-fn sync_runs(
-    runs: &mut BTreeMap<InstanceId, WatchedRun>,
-    reports: &[InstanceReport],
-    directories: &Directories,
-) {
+fn sync_runs(runs: &mut BTreeMap<InstanceId, WatchedRun>, reports: &[InstanceReport], directories: &Directories) {
     let running: BTreeMap<InstanceId, u32> = reports
         .iter()
         // A sleeping instance has no process, but still has its files.
@@ -221,10 +203,7 @@ impl WatchedRun {
 
     /// Updates the use of the processor. Returns false only if it is known that there was none.
     fn sample_processor(&mut self) -> bool {
-        let group = self
-            .sandbox
-            .as_ref()
-            .and_then(|sandbox| sandbox.group.as_ref());
+        let group = self.sandbox.as_ref().and_then(|sandbox| sandbox.group.as_ref());
         let Some(total) = group.and_then(Group::processor_time) else {
             return true;
         };
@@ -252,10 +231,7 @@ impl WatchedRun {
             self.usage.data_paths = Some(paths);
             self.is_quick = started.elapsed() < QUICK_MEASUREMENT;
         }
-        if self
-            .started
-            .is_some_and(|start| start.elapsed() < DATABASE_WATCH)
-        {
+        if self.started.is_some_and(|start| start.elapsed() < DATABASE_WATCH) {
             self.usage.new_databases = keep::new_databases(&self.directory);
             self.usage.misplaced = keep::misplaced_paths(&self.directory);
         }
@@ -273,10 +249,7 @@ impl WatchedRun {
             && let Ok(Some(process)) = ProcessRecord::read(&self.directory.run())
             && process.application.pid == self.pid
         {
-            tracing::info!(
-                pid = self.pid,
-                "restarting an instance whose kept directories were restored"
-            );
+            tracing::info!(pid = self.pid, "restarting an instance whose kept directories were restored");
             crate::process::runs::request_stop(&process);
         }
         self.was_stale = is_stale;
@@ -314,9 +287,7 @@ fn written(sandbox: &Sandbox, directory: &WorkDirectory) -> u64 {
             let package = fs::read_to_string(directory.package_size()).ok();
             let package = package.and_then(|text| text.parse().ok());
             // The size of a copy that was made without a sandbox is unknown.
-            package.map_or(0, |package| {
-                host::directory_size(&directory.code()).saturating_sub(package)
-            })
+            package.map_or(0, |package| host::directory_size(&directory.code()).saturating_sub(package))
         }
     };
     changed.saturating_add(host::directory_size(&directory.temporary()))

@@ -66,33 +66,21 @@ fn is_about_pair(report: &[u8]) -> bool {
 
 fn list_addresses() -> io::Result<BTreeSet<IpAddr>> {
     let interfaces = nix::ifaddrs::getifaddrs()?;
-    let addresses = interfaces
-        .filter(|interface| !interface.interface_name.starts_with(INTERFACE_PREFIX))
-        .filter_map(|interface| {
+    let addresses = interfaces.filter(|interface| !interface.interface_name.starts_with(INTERFACE_PREFIX)).filter_map(
+        |interface| {
             let address = interface.address?;
-            let v4 = address
-                .as_sockaddr_in()
-                .map(|address| IpAddr::from(address.ip()));
-            let v6 = address
-                .as_sockaddr_in6()
-                .map(nix::sys::socket::SockaddrIn6::ip);
-            v4.or_else(|| {
-                v6.filter(|ip| !ip.is_unicast_link_local())
-                    .map(IpAddr::from)
-            })
-        });
-    Ok(addresses
-        .filter(|ip| !ip.is_loopback())
-        .take(ADDRESSES_MAX)
-        .collect())
+            let v4 = address.as_sockaddr_in().map(|address| IpAddr::from(address.ip()));
+            let v6 = address.as_sockaddr_in6().map(nix::sys::socket::SockaddrIn6::ip);
+            v4.or_else(|| v6.filter(|ip| !ip.is_unicast_link_local()).map(IpAddr::from))
+        },
+    );
+    Ok(addresses.filter(|ip| !ip.is_loopback()).take(ADDRESSES_MAX).collect())
 }
 
 /// True if the machine has a default route for IPv6. Looking it up sends nothing.
 pub(crate) fn has_ipv6_route() -> bool {
     let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
-    socket
-        .and_then(|socket| socket.connect("[2001:db8::1]:9"))
-        .is_ok()
+    socket.and_then(|socket| socket.connect("[2001:db8::1]:9")).is_ok()
 }
 
 #[cfg(test)]

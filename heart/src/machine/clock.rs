@@ -51,9 +51,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// A clock that starts at zero.
     pub(crate) fn start() -> Self {
-        Self {
-            start: BootTime::now(),
-        }
+        Self { start: BootTime::now() }
     }
 
     /// The present moment.

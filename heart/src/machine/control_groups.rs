@@ -22,10 +22,7 @@ pub(crate) fn v1_paths(memberships: &str, root: &Path) -> Option<BTreeMap<String
         };
         for controller in controllers.split(',') {
             if CONTROLLERS.contains(&controller) || controller == ACCOUNTING {
-                paths.insert(
-                    controller.to_owned(),
-                    group_path(root.join(controller), group),
-                );
+                paths.insert(controller.to_owned(), group_path(root.join(controller), group));
             }
         }
     }
@@ -67,9 +64,7 @@ pub(crate) fn number(path: &Path) -> Option<u64> {
 pub(crate) fn field(text: &str, name: &str) -> u64 {
     let mut lines = text.lines().filter_map(|line| line.split_once(' '));
     let found = lines.find(|(word, _)| *word == name);
-    found
-        .and_then(|(_, value)| value.trim().parse().ok())
-        .unwrap_or(0)
+    found.and_then(|(_, value)| value.trim().parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -84,11 +79,7 @@ mod tests {
 
         let paths = v1_paths(memberships, root.path()).unwrap();
 
-        let expected = [
-            ("cpu", "cpu"),
-            ("cpuacct", "cpuacct"),
-            ("memory", "memory/session"),
-        ];
+        let expected = [("cpu", "cpu"), ("cpuacct", "cpuacct"), ("memory", "memory/session")];
         let expected = expected.map(|(one, at)| (one.to_owned(), root.path().join(at)));
         assert_eq!(paths, BTreeMap::from(expected));
         assert_eq!(v1_paths("0::/user.slice\n", root.path()), None);

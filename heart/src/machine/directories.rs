@@ -161,9 +161,7 @@ impl Directories {
 
     /// The directory of the sandbox test.
     pub(crate) fn sandbox_probe(&self) -> WorkDirectory {
-        WorkDirectory {
-            root: self.root.join("trial"),
-        }
+        WorkDirectory { root: self.root.join("trial") }
     }
 
     pub(crate) fn instances(&self) -> PathBuf {
@@ -171,9 +169,7 @@ impl Directories {
     }
 
     pub(crate) fn instance(&self, id: InstanceId) -> WorkDirectory {
-        WorkDirectory {
-            root: self.instances().join(id.to_string()),
-        }
+        WorkDirectory { root: self.instances().join(id.to_string()) }
     }
 
     /// The directories of removed instances that had written data.
@@ -196,9 +192,7 @@ impl Directories {
     }
 
     pub(crate) fn build(&self, job: JobId) -> WorkDirectory {
-        WorkDirectory {
-            root: self.builds().join(job.to_string()),
-        }
+        WorkDirectory { root: self.builds().join(job.to_string()) }
     }
 }
 
@@ -334,11 +328,7 @@ impl WorkDirectory {
     /// The directory with the files that it has written in its package.
     pub(crate) fn written(&self) -> PathBuf {
         let code = self.code();
-        if code.is_dir() {
-            code
-        } else {
-            self.layer().join(LAYER_FILES)
-        }
+        if code.is_dir() { code } else { self.layer().join(LAYER_FILES) }
     }
 
     pub(crate) fn log(&self) -> PathBuf {
@@ -413,8 +403,7 @@ mod tests {
             std::fs::create_dir_all(data.path().join(path)).unwrap();
         }
 
-        let expected = ["builds/2/run", "instances/1/run", "instances/1/startup"]
-            .map(|path| data.path().join(path));
+        let expected = ["builds/2/run", "instances/1/run", "instances/1/startup"].map(|path| data.path().join(path));
         assert_eq!(run_directories(data.path()), expected);
     }
 }

@@ -18,15 +18,9 @@ fn file(data_dir: &Path) -> PathBuf {
 
 /// Sets the space aside, if it is not already, and the disk has room. Blocks.
 pub(crate) fn fill(data_dir: &Path) -> io::Result<()> {
-    let has_space =
-        free_bytes(data_dir).is_some_and(|free| free > DISK_RESERVE_BYTES + RESERVE_BYTES);
+    let has_space = free_bytes(data_dir).is_some_and(|free| free > DISK_RESERVE_BYTES + RESERVE_BYTES);
     if has_space && !file(data_dir).exists() {
-        fallocate(
-            File::create(file(data_dir))?,
-            FallocateFlags::empty(),
-            0,
-            RESERVE_BYTES,
-        )?;
+        fallocate(File::create(file(data_dir))?, FallocateFlags::empty(), 0, RESERVE_BYTES)?;
     }
     Ok(())
 }

@@ -27,10 +27,7 @@ impl DiskSpace {
     /// The space in `directory`, for a heart with its data in `root`.
     pub(crate) fn of(directory: &Path, root: &Path) -> io::Result<Self> {
         let is_shared = fs::metadata(directory)?.dev() == fs::metadata(root)?.dev();
-        Ok(Self {
-            directory: directory.to_owned(),
-            reserved: if is_shared { DISK_RESERVE_BYTES } else { 0 },
-        })
+        Ok(Self { directory: directory.to_owned(), reserved: if is_shared { DISK_RESERVE_BYTES } else { 0 } })
     }
 
     /// How many bytes may be written; zero if the disk does not say.
@@ -50,10 +47,7 @@ impl DiskSpace {
     pub(crate) fn shortage(&self, need: &str) -> Failure {
         let reserved = match self.reserved {
             0 => String::new(),
-            reserved => format!(
-                ", of which {} are reserved for the platform itself",
-                ByteSize(reserved)
-            ),
+            reserved => format!(", of which {} are reserved for the platform itself", ByteSize(reserved)),
         };
         let text = format!(
             "the disk of {} is too full: the package {need}, but only {} are free{reserved}; make room there, or add a node with a larger disk",
@@ -65,8 +59,8 @@ impl DiskSpace {
 
     /// The failure if the disk became full during a write.
     pub(crate) fn disk_full(&self) -> Failure {
-        let has_no_inodes = rustix::fs::statvfs(&self.directory)
-            .is_ok_and(|disk| disk.f_files > 0 && disk.f_favail == 0);
+        let has_no_inodes =
+            rustix::fs::statvfs(&self.directory).is_ok_and(|disk| disk.f_files > 0 && disk.f_favail == 0);
         self.shortage(if has_no_inodes {
             "has more files than it can take (its inodes are used up)"
         } else {

@@ -24,18 +24,12 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
         parts.extend(found.map(|(part, path)| (part, directory_size(&path))));
     };
     let application = |name: &str| name.parse().ok().map(ApplicationId);
-    add(directories.all_data(), &|name| {
-        application(name).map(DiskPart::Data)
-    });
+    add(directories.all_data(), &|name| application(name).map(DiskPart::Data));
     for caches in [directories.caches(), directories.all_layers()] {
         add(caches, &|name| application(name).map(DiskPart::Cache));
     }
-    add(directories.logs(), &|name| {
-        application(name).map(DiskPart::OldLogs)
-    });
-    add(directories.packages(), &|name| {
-        name.parse().ok().map(DiskPart::Package)
-    });
+    add(directories.logs(), &|name| application(name).map(DiskPart::OldLogs));
+    add(directories.packages(), &|name| name.parse().ok().map(DiskPart::Package));
     add(directories.trees(), &|name| {
         let (version, _) = name.split_once('-')?;
         Some(DiskPart::Tree(VersionId(version.parse().ok()?)))
@@ -66,10 +60,5 @@ pub fn disk_parts(data_dir: &Path) -> Vec<(DiskPart, u64)> {
 /// The names and paths in a directory. One that does not exist yet has none.
 pub(crate) fn entries(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.map(|entry| {
-        (
-            entry.file_name().to_string_lossy().into_owned(),
-            entry.path(),
-        )
-    })
+    entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()))
 }

@@ -36,19 +36,14 @@ pub(crate) fn can_confine() -> bool {
 fn describe_if_old(release: &str) -> Option<String> {
     let mut numbers = release.split(['.', '-']).map(str::parse::<u32>);
     let version = [numbers.next()?.ok()?, numbers.next()?.ok()?];
-    (version < OLDEST).then(|| {
-        format!(
-            "Linux {release} is too old for sandboxes, which need {}.{}",
-            OLDEST[0], OLDEST[1]
-        )
-    })
+    (version < OLDEST)
+        .then(|| format!("Linux {release} is too old for sandboxes, which need {}.{}", OLDEST[0], OLDEST[1]))
 }
 
 /// A socket that receives the kernel's reports for some groups of a netlink protocol, without blocking.
 pub(crate) fn subscribe(protocol: Option<Protocol>, groups: u32) -> io::Result<OwnedFd> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket =
-        rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;
+    let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;
     rustix::net::bind(&socket, &netlink::SocketAddrNetlink::new(0, groups))?;
     Ok(socket)
 }
@@ -59,15 +54,7 @@ mod tests {
 
     #[test]
     fn kernels_before_5_12_are_too_old() {
-        let releases = [
-            "4.18.0-553.el8_10.x86_64",
-            "5.4.0-216-generic",
-            "5.14.0-570.el9",
-            "6.1.0-37-amd64",
-        ];
-        assert_eq!(
-            releases.map(|one| describe_if_old(one).is_some()),
-            [true, true, false, false]
-        );
+        let releases = ["4.18.0-553.el8_10.x86_64", "5.4.0-216-generic", "5.14.0-570.el9", "6.1.0-37-amd64"];
+        assert_eq!(releases.map(|one| describe_if_old(one).is_some()), [true, true, false, false]);
     }
 }

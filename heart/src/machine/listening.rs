@@ -57,21 +57,13 @@ pub(crate) fn listener(port: u16, address: IpAddr, shim: &ProcessIdentity) -> io
     if sockets.is_empty() {
         return Ok(Listener::Nobody);
     }
-    let owned = if shim.is_alive() {
-        own_sockets(&sockets, shim)
-    } else {
-        Vec::new()
-    };
+    let owned = if shim.is_alive() { own_sockets(&sockets, shim) } else { Vec::new() };
     if !owned.is_empty() {
         return Ok(classify(&owned, address));
     }
     // A process of the instance may have ended after the first check; another process would still listen.
     let later = listening_sockets(port)?;
-    Ok(if later.iter().any(|socket| sockets.contains(socket)) {
-        Listener::Stranger
-    } else {
-        Listener::Nobody
-    })
+    Ok(if later.iter().any(|socket| sockets.contains(socket)) { Listener::Stranger } else { Listener::Nobody })
 }
 
 /// True if any process listens on `port`, at any address. This check is cheap.
@@ -84,8 +76,7 @@ pub(crate) fn had_listener(port: u16, max_age: Duration) -> io::Result<bool> {
     static LIST: Mutex<Option<(Instant, Vec<u16>)>> = Mutex::new(None);
     let mut list = LIST.lock();
     list.take_if(|(at, _)| at.elapsed() > max_age);
-    let (_, ports) =
-        list.get_or_insert_with(|| (Instant::now(), listening_ports().unwrap_or_default()));
+    let (_, ports) = list.get_or_insert_with(|| (Instant::now(), listening_ports().unwrap_or_default()));
     // A port that is missing may be newer than the list.
     Ok(ports.contains(&port) || has_listener(port)?)
 }
@@ -95,34 +86,18 @@ pub(crate) fn had_listener(port: u16, max_age: Duration) -> io::Result<bool> {
 pub(crate) fn listening_addresses(port: u16) -> io::Result<Vec<IpAddr>> {
     let any = IpAddr::from(Ipv4Addr::UNSPECIFIED);
     let address = |socket: &Socket| {
-        if socket.accepts(any, true) {
-            any
-        } else {
-            socket.address.to_canonical()
-        }
+        if socket.accepts(any, true) { any } else { socket.address.to_canonical() }
     };
-    Ok(socket_diag::listening_sockets(port)?
-        .iter()
-        .map(address)
-        .collect())
+    Ok(socket_diag::listening_sockets(port)?.iter().map(address).collect())
 }
 
 /// Checks whether requests to `address` reach one of the instance's sockets.
 fn classify(owned: &[Socket], address: IpAddr) -> Listener {
     let is_local = is_local(address);
-    let reached = owned
-        .iter()
-        .find(|socket| socket.accepts(address, is_local));
+    let reached = owned.iter().find(|socket| socket.accepts(address, is_local));
     match reached {
-        Some(socket) => Listener::Instance {
-            local_ip: socket.local_address(address, is_local),
-        },
-        None => Listener::Elsewhere {
-            addresses: owned
-                .iter()
-                .map(|socket| socket.address.to_canonical())
-                .collect(),
-        },
+        Some(socket) => Listener::Instance { local_ip: socket.local_address(address, is_local) },
+        None => Listener::Elsewhere { addresses: owned.iter().map(|socket| socket.address.to_canonical()).collect() },
     }
 }
 
@@ -143,14 +118,10 @@ fn listening_sockets_in_proc(port: u16) -> io::Result<Vec<Socket>> {
 pub(crate) fn ports_of(shim: &ProcessIdentity) -> BTreeSet<u16> {
     let mut found = read_tables(shim.pid).unwrap_or_default();
     // These belong to the forwarder of an own network.
-    found.retain(|(port, socket)| {
-        !(is_peer(socket.address) || *port == DNS_PORT && socket.address.is_loopback())
-    });
+    found.retain(|(port, socket)| !(is_peer(socket.address) || *port == DNS_PORT && socket.address.is_loopback()));
     let sockets: Vec<Socket> = found.iter().map(|(_, socket)| *socket).collect();
     let owned = own_sockets(&sockets, shim);
-    let found = found
-        .into_iter()
-        .filter(|(_, socket)| owned.contains(socket));
+    let found = found.into_iter().filter(|(_, socket)| owned.contains(socket));
     found.map(|(port, _)| port).collect()
 }
 
@@ -206,9 +177,7 @@ fn take_sockets(pid: u32, inodes: &mut BTreeSet<u64>) {
     let Ok(descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else {
         return;
     };
-    let targets = descriptors
-        .filter_map(Result::ok)
-        .filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
+    let targets = descriptors.filter_map(Result::ok).filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
     for target in targets {
         let inode = target
             .as_os_str()
@@ -227,8 +196,7 @@ fn take_sockets(pid: u32, inodes: &mut BTreeSet<u64>) {
 pub(crate) const PEERS: Ipv4Addr = Ipv4Addr::new(198, 19, 252, 0);
 
 /// The listener for all peers in an own network. No protocol is assigned to its port.
-pub(crate) const RELAY: std::net::SocketAddrV4 =
-    std::net::SocketAddrV4::new(Ipv4Addr::new(127, 1, 0, 0), 4);
+pub(crate) const RELAY: std::net::SocketAddrV4 = std::net::SocketAddrV4::new(Ipv4Addr::new(127, 1, 0, 0), 4);
 
 /// The address of each peer.
 pub(crate) fn peer_addresses() -> impl Iterator<Item = Ipv4Addr> {
@@ -237,9 +205,7 @@ pub(crate) fn peer_addresses() -> impl Iterator<Item = Ipv4Addr> {
 
 /// True for an address at which a forwarder listens inside of a sandbox.
 fn is_peer(address: IpAddr) -> bool {
-    peer_addresses()
-        .chain([*RELAY.ip()])
-        .any(|peer| peer == address)
+    peer_addresses().chain([*RELAY.ip()]).any(|peer| peer == address)
 }
 
 #[cfg(test)]
@@ -257,15 +223,9 @@ mod tests {
         let shim = ProcessIdentity::current().unwrap();
 
         // The test process itself listens, but only its children would belong to the instance.
-        assert_eq!(
-            super::listener(port, LOCALHOST, &shim).unwrap(),
-            Listener::Stranger
-        );
+        assert_eq!(super::listener(port, LOCALHOST, &shim).unwrap(), Listener::Stranger);
         drop(listener);
-        assert_eq!(
-            super::listener(port, LOCALHOST, &shim).unwrap(),
-            Listener::Nobody
-        );
+        assert_eq!(super::listener(port, LOCALHOST, &shim).unwrap(), Listener::Nobody);
     }
 
     #[test]
@@ -286,21 +246,10 @@ mod tests {
 
     #[test]
     fn one_socket_on_the_right_address_is_enough() {
-        let at = |address: &str| Socket {
-            inode: 1,
-            address: address.parse().unwrap(),
-            is_v6_only: false,
-        };
-        let elsewhere = Listener::Elsewhere {
-            addresses: vec!["::1".parse().unwrap()],
-        };
+        let at = |address: &str| Socket { inode: 1, address: address.parse().unwrap(), is_v6_only: false };
+        let elsewhere = Listener::Elsewhere { addresses: vec!["::1".parse().unwrap()] };
 
         assert_eq!(classify(&[at("::1")], LOCALHOST), elsewhere);
-        assert_eq!(
-            classify(&[at("::1"), at("0.0.0.0")], LOCALHOST),
-            Listener::Instance {
-                local_ip: LOCALHOST
-            }
-        );
+        assert_eq!(classify(&[at("::1"), at("0.0.0.0")], LOCALHOST), Listener::Instance { local_ip: LOCALHOST });
     }
 }

@@ -40,10 +40,8 @@ impl Ports {
             .filter(|port| range.contains(port))
             .max()
             .map_or(first, |port| port.saturating_add(1));
-        let free = (start..=last)
-            .chain(first..start)
-            .filter(|port| range.contains(port) && !taken.contains(port))
-            .collect();
+        let free =
+            (start..=last).chain(first..start).filter(|port| range.contains(port) && !taken.contains(port)).collect();
         Self { free, first, last }
     }
 
@@ -52,8 +50,7 @@ impl Ports {
     /// # Errors
     /// If other processes listen on all unallocated ports.
     pub fn take_checked(&mut self, check: PortCheck) -> Result<u16, NoFreePort> {
-        self.take(check.is_free)
-            .or_else(|_| self.take(check.has_no_listener))
+        self.take(check.is_free).or_else(|_| self.take(check.has_no_listener))
     }
 
     /// Takes the least recently used port that `is_free` accepts.
@@ -72,10 +69,7 @@ impl Ports {
             }
             self.free.push_back(port);
         }
-        Err(NoFreePort {
-            first: self.first,
-            last: self.last,
-        })
+        Err(NoFreePort { first: self.first, last: self.last })
     }
 
     /// The number of free ports.
@@ -102,10 +96,7 @@ pub struct PortCheck {
 }
 
 /// Checks ports by binding them.
-pub const BY_BINDING: PortCheck = PortCheck {
-    is_free,
-    has_no_listener,
-};
+pub const BY_BINDING: PortCheck = PortCheck { is_free, has_no_listener };
 
 #[cfg(test)]
 mod tests {
@@ -125,13 +116,7 @@ mod tests {
         assert_eq!(ports.take(|_| true), Ok(101));
         assert_eq!(ports.take(|_| true), Ok(102));
         assert_eq!(ports.take(|_| true), Ok(100));
-        assert_eq!(
-            ports.take(|_| true),
-            Err(NoFreePort {
-                first: 100,
-                last: 102
-            })
-        );
+        assert_eq!(ports.take(|_| true), Err(NoFreePort { first: 100, last: 102 }));
     }
 
     #[test]
@@ -146,10 +131,7 @@ mod tests {
     #[test]
     fn port_without_a_listener_is_used_when_none_is_free() {
         let mut ports = Ports::new(&(100..=102), &[]);
-        let check = PortCheck {
-            is_free: |port| port == 102,
-            has_no_listener: |port| port == 101,
-        };
+        let check = PortCheck { is_free: |port| port == 102, has_no_listener: |port| port == 101 };
 
         assert_eq!(ports.take_checked(check), Ok(102));
         assert_eq!(ports.take_checked(check), Ok(101));

@@ -40,11 +40,7 @@ impl ProcessIdentity {
     /// `NotFound` if there is none.
     pub fn of(pid: u32) -> io::Result<Self> {
         let stat = ProcessStat::read(pid)?;
-        Ok(Self {
-            pid,
-            start_time_ticks: stat.start_time_ticks,
-            boot_id: boot_id()?.to_owned(),
-        })
+        Ok(Self { pid, start_time_ticks: stat.start_time_ticks, boot_id: boot_id()?.to_owned() })
     }
 
     /// True while this process is running. Zombies, and other processes with the same PID, do not count.
@@ -106,10 +102,7 @@ impl ProcessStat {
         let mut text = [0; STAT_MAX_BYTES];
         let length = File::open(format!("/proc/{pid}/stat"))?.read(&mut text)?;
         Self::parse(&text[..length]).ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("/proc/{pid}/stat has an unknown format"),
-            )
+            io::Error::new(io::ErrorKind::InvalidData, format!("/proc/{pid}/stat has an unknown format"))
         })
     }
 
@@ -133,13 +126,7 @@ impl ProcessStat {
         // The session is field 6, the number of threads field 20, the start time field 22.
         let threads = fields.nth(13)?.parse().ok()?;
         let start_time_ticks = fields.nth(1)?.parse().ok()?;
-        Some(Self {
-            state,
-            parent,
-            session,
-            threads,
-            start_time_ticks,
-        })
+        Some(Self { state, parent, session, threads, start_time_ticks })
     }
 }
 
@@ -150,11 +137,7 @@ impl ProcessStat {
 pub(crate) fn all_processes() -> io::Result<Vec<(u32, ProcessStat)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")? {
-        let Some(pid) = entry?
-            .file_name()
-            .to_str()
-            .and_then(|name| name.parse().ok())
-        else {
+        let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
         if let Ok(stat) = ProcessStat::read(pid) {
@@ -172,10 +155,7 @@ pub(crate) fn children(pid: u32) -> Vec<u32> {
     let mut found = Vec::new();
     for thread in threads.flatten() {
         match fs::read_to_string(thread.path().join("children")) {
-            Ok(list) => found.extend(
-                list.split_ascii_whitespace()
-                    .filter_map(|child| child.parse::<u32>().ok()),
-            ),
+            Ok(list) => found.extend(list.split_ascii_whitespace().filter_map(|child| child.parse::<u32>().ok())),
             // The thread has ended meanwhile, or the kernel was built without these lists.
             Err(_) => return children_by_search(pid),
         }
@@ -196,10 +176,7 @@ fn children_by_search(pid: u32) -> Vec<u32> {
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits a moment for other processes to start or end.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a process that is not a child of this one can only be polled"
-)]
+#[expect(clippy::disallowed_methods, reason = "a process that is not a child of this one can only be polled")]
 pub(crate) fn sleep() {
     std::thread::sleep(POLL_INTERVAL);
 }
@@ -212,16 +189,7 @@ mod tests {
     fn a_hostile_command_name_does_not_shift_the_fields() {
         let text = b"77 (a) R 1 (b) S 5 6 7 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 10 0 4242 99 0";
         let stat = ProcessStat::parse(text).unwrap();
-        assert_eq!(
-            stat,
-            ProcessStat {
-                state: b'S',
-                parent: 5,
-                session: 7,
-                threads: 10,
-                start_time_ticks: 4242,
-            }
-        );
+        assert_eq!(stat, ProcessStat { state: b'S', parent: 5, session: 7, threads: 10, start_time_ticks: 4242 });
     }
 
     /// S5

@@ -36,43 +36,28 @@ pub fn missing_packages(names: &[String]) -> io::Result<Vec<String>> {
 pub fn install(names: &[String]) -> io::Result<Vec<String>> {
     let packages = missing_packages(names)?;
     let failed = |packages: &[String], reason: &str| {
-        io::Error::other(format!(
-            "could not install {}: {reason}",
-            packages.join(" ")
-        ))
+        io::Error::other(format!("could not install {}: {reason}", packages.join(" ")))
     };
     let manager = match manager() {
         _ if packages.is_empty() => return Ok(packages),
         _ if !geteuid().is_root() => {
-            return Err(failed(
-                &packages,
-                "the agent is not root, so install them by hand",
-            ));
+            return Err(failed(&packages, "the agent is not root, so install them by hand"));
         }
         None => {
-            return Err(failed(
-                &packages,
-                "the machine has neither apt nor dnf, so install them by hand",
-            ));
+            return Err(failed(&packages, "the machine has neither apt nor dnf, so install them by hand"));
         }
         Some(manager) => manager,
     };
     let mut arguments = vec!["-c", include_str!("software.sh"), manager];
     arguments.extend(packages.iter().map(String::as_str));
-    run_tool("sh", &arguments, "")
-        .map_err(|error| failed(&packages, error.to_string().trim_start_matches("sh: ")))?;
+    run_tool("sh", &arguments, "").map_err(|error| failed(&packages, error.to_string().trim_start_matches("sh: ")))?;
     match missing_packages(names)?.as_slice() {
         [] => Ok(packages),
-        rest => Err(failed(
-            rest,
-            "its repositories lack them; on RHEL, enable EPEL and CRB",
-        )),
+        rest => Err(failed(rest, "its repositories lack them; on RHEL, enable EPEL and CRB")),
     }
 }
 
 /// The program of the system's package manager.
 pub(super) fn manager() -> Option<&'static str> {
-    ["apt-get", "dnf"]
-        .into_iter()
-        .find(|name| find_tool(name).is_some())
+    ["apt-get", "dnf"].into_iter().find(|name| find_tool(name).is_some())
 }

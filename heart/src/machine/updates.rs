@@ -12,12 +12,8 @@ use super::tools::run_tool;
 
 const SCRIPT: &str = include_str!("updates.sh");
 /// The paths that change when packages are installed, or their lists are fetched.
-const PACKAGE_FILES: [&str; 4] = [
-    "/run/reboot-required",
-    "/var/lib/dpkg/status",
-    "/var/lib/apt/lists",
-    "/var/lib/rpm/rpmdb.sqlite",
-];
+const PACKAGE_FILES: [&str; 4] =
+    ["/run/reboot-required", "/var/lib/dpkg/status", "/var/lib/apt/lists", "/var/lib/rpm/rpmdb.sqlite"];
 /// The time between two looks at these files. It is short, because `pm cluster reboot` often follows an update.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The time between two fetches of the package lists. A plain Debian never fetches them by itself.
@@ -81,21 +77,11 @@ fn modification_times() -> [Option<SystemTime>; 4] {
 /// The script's output; none after a failure, which is logged.
 async fn ask(question: String) -> Option<String> {
     let output = host::blocking(move || run_script(&question, "/")).await;
-    output
-        .inspect_err(|error| tracing::warn!(%error, "could not check the system for updates"))
-        .ok()
+    output.inspect_err(|error| tracing::warn!(%error, "could not check the system for updates")).ok()
 }
 
 fn run_script(question: &str, root: &str) -> io::Result<String> {
-    let arguments = [
-        "timeout",
-        SCRIPT_TIMEOUT,
-        "sh",
-        "-c",
-        SCRIPT,
-        question,
-        root,
-    ];
+    let arguments = ["timeout", SCRIPT_TIMEOUT, "sh", "-c", SCRIPT, question, root];
     run_tool("nice", &arguments, "")
 }
 
@@ -127,17 +113,8 @@ mod tests {
     fn replaced_library_needs_a_reboot_only_in_our_unit() {
         let maps = "7f00-7f10 r-xp 0 08:01 12   /usr/lib/x86_64-linux-gnu/libc.so.6 (deleted)\n";
 
-        let [ours, other] = [
-            "0::/system.slice/paasmaker.service\n",
-            "0::/system.slice/cron.service\n",
-        ]
-        .map(|group| {
-            reboot_reason(&[
-                ("proc/stat", "btime 1\n"),
-                ("proc/7/cgroup", group),
-                ("proc/7/maps", maps),
-            ])
-        });
+        let [ours, other] = ["0::/system.slice/paasmaker.service\n", "0::/system.slice/cron.service\n"]
+            .map(|group| reboot_reason(&[("proc/stat", "btime 1\n"), ("proc/7/cgroup", group), ("proc/7/maps", maps)]));
 
         assert!(ours.contains("libraries that were replaced"), "{ours}");
         assert_eq!(other, "");

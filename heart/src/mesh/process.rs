@@ -41,11 +41,7 @@ pub(super) fn recorded(heart: &Path) -> Option<ProcessIdentity> {
 
 impl TunnelProcess {
     /// Takes over the listener of a running tunnel. Otherwise, listens on the `known` port, or on the last free one.
-    pub(super) async fn listen(
-        heart: &Path,
-        ports: &RangeInclusive<u16>,
-        known: Option<u16>,
-    ) -> io::Result<Self> {
+    pub(super) async fn listen(heart: &Path, ports: &RangeInclusive<u16>, known: Option<u16>) -> io::Result<Self> {
         let (known, mut listener) = (known.filter(|port| ports.contains(port)), None);
         if let Some(earlier) = recorded(heart).filter(ProcessIdentity::is_alive) {
             match host::listeners_of(earlier.pid, |address| ports.contains(&address.port())) {
@@ -53,28 +49,16 @@ impl TunnelProcess {
                 // Most systems allow that only to root.
                 Err(_) => {
                     request_stop(&earlier)?;
-                    let (deadline, mut ticker) = (
-                        Instant::now() + RELEASE_TIMEOUT,
-                        host::ticker(POLL_INTERVAL),
-                    );
-                    while !known.is_none_or(host::port::has_no_listener)
-                        && ticker.tick().await < deadline
-                    {}
+                    let (deadline, mut ticker) = (Instant::now() + RELEASE_TIMEOUT, host::ticker(POLL_INTERVAL));
+                    while !known.is_none_or(host::port::has_no_listener) && ticker.tick().await < deadline {}
                 }
             }
         }
         let mut candidates = known.into_iter().chain(ports.clone().rev());
+        let listener = listener.or_else(|| candidates.find_map(|port| host::port::listen(port).ok()));
         let listener =
-            listener.or_else(|| candidates.find_map(|port| host::port::listen(port).ok()));
-        let listener = listener.ok_or_else(|| {
-            io::Error::other("none of its ports for instances is free for the tunnel")
-        })?;
-        Ok(Self {
-            port: listener.local_addr()?.port(),
-            listener,
-            child: None,
-            starts: host::ticker(START_INTERVAL),
-        })
+            listener.ok_or_else(|| io::Error::other("none of its ports for instances is free for the tunnel"))?;
+        Ok(Self { port: listener.local_addr()?.port(), listener, child: None, starts: host::ticker(START_INTERVAL) })
     }
 
     /// Starts the process in place of an earlier one, unless it is running.
@@ -82,30 +66,18 @@ impl TunnelProcess {
         if self.child.is_none() {
             self.starts.tick().await;
             let mut command = Command::new("/proc/self/exe");
-            command
-                .arg0("pm")
-                .args(["shim", tunnel::ARGUMENT])
-                .arg(heart)
-                .env_clear()
-                .current_dir("/");
-            command
-                .stdin(OwnedFd::from(self.listener.try_clone()?))
-                .stdout(Stdio::null())
-                .stderr(Stdio::null());
+            command.arg0("pm").args(["shim", tunnel::ARGUMENT]).arg(heart).env_clear().current_dir("/");
+            command.stdin(OwnedFd::from(self.listener.try_clone()?)).stdout(Stdio::null()).stderr(Stdio::null());
             self.child = Some(command.spawn()?);
         }
-        let started =
-            ProcessIdentity::of(self.child.as_ref().and_then(Child::id).unwrap_or_default())?;
+        let started = ProcessIdentity::of(self.child.as_ref().and_then(Child::id).unwrap_or_default())?;
         let earlier = recorded(heart);
         if earlier.as_ref() == Some(&started) {
             return Ok(());
         }
         earlier.as_ref().map(request_stop).transpose()?;
         // Overwriting the file works on a full disk, and it need not survive a power cut.
-        fs::write(
-            tunnel_directory(heart).join(RECORD),
-            serde_json::to_vec(&started)?,
-        )
+        fs::write(tunnel_directory(heart).join(RECORD), serde_json::to_vec(&started)?)
     }
 
     /// Waits until the process has ended; none if it was not started.

@@ -35,8 +35,7 @@ impl UsageCollector<'_> {
         #[expect(clippy::cast_precision_loss, reason = "no machine has that much")]
         for (labels, usage) in self.instances() {
             memory.get_or_create(&labels).inc_by(usage.memory as f64);
-            cpu.get_or_create(&labels)
-                .inc_by(usage.cpu_milli as f64 / 1000.0);
+            cpu.get_or_create(&labels).inc_by(usage.cpu_milli as f64 / 1000.0);
             disk.get_or_create(&labels).inc_by(usage.disk as f64);
         }
         let mut registry = Registry::with_prefix("pm_heart_instance");
@@ -75,12 +74,7 @@ impl UsageCollector<'_> {
 }
 
 /// Adds what each instance used during `elapsed`.
-pub(crate) fn count(
-    assignment: Option<&Assignment>,
-    usages: &Usages,
-    elapsed: Span,
-    moment: &mut Moment,
-) {
+pub(crate) fn count(assignment: Option<&Assignment>, usages: &Usages, elapsed: Span, moment: &mut Moment) {
     for instance in assignment.iter().flat_map(|one| &one.instances) {
         let Some(usage) = usages.get(&instance.id) else {
             continue;
@@ -110,19 +104,11 @@ mod tests {
     #[test]
     fn only_authorized_readers_see_application_names() {
         let assignment = samples::assignment(vec![samples::instance(1), samples::instance(2)]);
-        let usage = Usage {
-            memory: 1000,
-            cpu_milli: 250,
-            ..Usage::default()
-        };
+        let usage = Usage { memory: 1000, cpu_milli: 250, ..Usage::default() };
         let usages = Usages::from([(InstanceId(1), usage.clone()), (InstanceId(2), usage)]);
         let text = |names| {
             let mut text = String::new();
-            let used = UsageCollector {
-                assignment: Some(&assignment),
-                usages: &usages,
-                names,
-            };
+            let used = UsageCollector { assignment: Some(&assignment), usages: &usages, names };
             used.encode(&mut text).unwrap();
             text
         };
@@ -131,21 +117,14 @@ mod tests {
 
         let one = "memory_bytes{workspace=\"test\",application=\"hello\",instance_type=\"web\",instance=\"2\"} 1000";
         assert!(shown.contains(one), "{shown}");
-        assert!(
-            hidden.contains("pm_heart_instance_cpu_cores 0.5"),
-            "{hidden}"
-        );
+        assert!(hidden.contains("pm_heart_instance_cpu_cores 0.5"), "{hidden}");
         assert!(!hidden.contains("hello"), "{hidden}");
     }
 
     #[test]
     fn cpu_time_is_the_usage_rate_times_the_elapsed_time() {
         let assignment = samples::assignment(vec![samples::instance(1), samples::instance(2)]);
-        let usage = Usage {
-            memory: 1000,
-            cpu_milli: 250,
-            ..Usage::default()
-        };
+        let usage = Usage { memory: 1000, cpu_milli: 250, ..Usage::default() };
         let mut moment = Moment::default();
 
         let usages = Usages::from([(InstanceId(2), usage)]);

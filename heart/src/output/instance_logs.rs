@@ -51,16 +51,10 @@ fn live(directories: &Directories) -> io::Result<Vec<StoredLog>> {
 }
 
 /// The logs of one application.
-pub(crate) fn for_application(
-    directories: &Directories,
-    application: ApplicationId,
-) -> io::Result<Vec<StoredLog>> {
+pub(crate) fn for_application(directories: &Directories, application: ApplicationId) -> io::Result<Vec<StoredLog>> {
     let mut all = live(directories)?;
     all.retain(|log| log.owner.application == application);
-    all.extend(StoredLog::for_application(
-        &directories.logs(),
-        application,
-    )?);
+    all.extend(StoredLog::for_application(&directories.logs(), application)?);
     Ok(all)
 }
 
@@ -88,17 +82,9 @@ pub(crate) fn list(directories: &Directories, since: Timestamp) -> io::Result<Lo
 }
 
 /// Enforces the limits until the heart ends.
-pub(crate) async fn enforce_limits(
-    directories: Directories,
-    assignments: Assignments,
-    shutdown: CancellationToken,
-) {
+pub(crate) async fn enforce_limits(directories: Directories, assignments: Assignments, shutdown: CancellationToken) {
     let mut interval = host::ticker(CHECK_INTERVAL);
-    while shutdown
-        .run_until_cancelled(interval.tick())
-        .await
-        .is_some()
-    {
+    while shutdown.run_until_cancelled(interval.tick()).await.is_some() {
         let (directories, assignment) = (directories.clone(), assignments.borrow().clone());
         let checked = host::spawn_blocking(move || check(&directories, assignment.as_deref()));
         if let Err(error) = checked.await.map_err(io::Error::other).flatten() {

@@ -72,14 +72,7 @@ impl LogDrains {
                 BTreeMap::new()
             }
         };
-        Self {
-            directories,
-            assignments,
-            statuses,
-            running: BTreeMap::new(),
-            saved,
-            can_save: true,
-        }
+        Self { directories, assignments, statuses, running: BTreeMap::new(), saved, can_save: true }
     }
 
     /// Runs until the heart shuts down.

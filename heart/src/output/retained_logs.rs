@@ -55,9 +55,7 @@ impl KeptLogs {
     pub(crate) fn find(&self, instance: InstanceId) -> Option<PathBuf> {
         let name = instance.to_string();
         let directories = list(&self.root).ok()?.into_iter();
-        directories
-            .map(|dir| dir.join(&name))
-            .find(|log| log.is_dir())
+        directories.map(|dir| dir.join(&name)).find(|log| log.is_dir())
     }
 
     /// Removes the logs of deleted applications, and the directories of applications without logs.
@@ -77,14 +75,7 @@ impl KeptLogs {
 /// Removes a directory, unless a log has just been moved into it.
 fn remove_if_empty(dir: &Path) -> io::Result<()> {
     match fs::remove_dir(dir) {
-        Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotFound
-            ) =>
-        {
-            Ok(())
-        }
+        Err(error) if matches!(error.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotFound) => Ok(()),
         removed => removed,
     }
 }
@@ -105,9 +96,7 @@ mod tests {
         fs::create_dir_all(&log).unwrap();
         fs::write(logs::segment_path(&log, 0), text).unwrap();
         let target = kept_logs(dir);
-        target
-            .keep(application, InstanceId(instance), &log)
-            .unwrap();
+        target.keep(application, InstanceId(instance), &log).unwrap();
     }
 
     fn read(dir: &tempfile::TempDir, instance: u64) -> Option<String> {

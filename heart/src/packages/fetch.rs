@@ -96,66 +96,44 @@ impl Lease {
         subject: &Subject,
         owner: Option<u32>,
     ) -> Result<(), Failure> {
-        self.packages
-            .record_owner(&self.digest, subject.application_id);
+        self.packages.record_owner(&self.digest, subject.application_id);
         let deployed = package::time_of_deployment(subject);
         let Some(image) = image else {
             return self.copy_to(target, deployed, owner);
         };
-        let space = self
-            .packages
-            .disk_space(target.parent().expect("a copy has a name"))?;
+        let space = self.packages.disk_space(target.parent().expect("a copy has a name"))?;
         let package = self.packages.directories.package(&self.digest);
         let compressed = PackageMetadata::read(&package).map_or(0, |metadata| metadata.bytes);
         let missing = (compressed * LAYER_GROWTH).saturating_sub(space.available());
         layers::prune(&self.packages.directories.all_layers(), missing);
         let owners = owner.map(|root| owners(subject.application_id, root));
-        let unpack = UnpackTarget {
-            root: target,
-            owners,
-            free_bytes: space.available(),
-            deployed,
-        };
-        StoredImage::open(&self.tree(), image)
-            .and_then(|stored| stored.unpack(&unpack))
-            .map_err(|error| {
-                if let Err(error) = remove_if_present(target) {
-                    tracing::warn!(%error, "could not remove an incomplete image");
+        let unpack = UnpackTarget { root: target, owners, free_bytes: space.available(), deployed };
+        StoredImage::open(&self.tree(), image).and_then(|stored| stored.unpack(&unpack)).map_err(|error| {
+            if let Err(error) = remove_if_present(target) {
+                tracing::warn!(%error, "could not remove an incomplete image");
+            }
+            let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
+            match cause {
+                Some(UnpackError::LimitExceeded { limit, .. }) if *limit == unpack.free_bytes => {
+                    space.shortage(&format!("needs more than {}", ByteSize(*limit)))
                 }
-                let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
-                match cause {
-                    Some(UnpackError::LimitExceeded { limit, .. })
-                        if *limit == unpack.free_bytes =>
-                    {
-                        space.shortage(&format!("needs more than {}", ByteSize(*limit)))
-                    }
-                    Some(UnpackError::StorageFull { .. }) => space.disk_full(),
-                    _ => unusable(image, &error),
-                }
-            })
+                Some(UnpackError::StorageFull { .. }) => space.disk_full(),
+                _ => unusable(image, &error),
+            }
+        })
     }
 
     /// Copies the configuration of an image in the package to the directory of a process. Blocks.
-    pub(crate) fn save_config(
-        &self,
-        image: Option<&ImageSpec>,
-        directory: &WorkDirectory,
-    ) -> Result<(), Failure> {
+    pub(crate) fn save_config(&self, image: Option<&ImageSpec>, directory: &WorkDirectory) -> Result<(), Failure> {
         image.map_or(Ok(()), |image| {
-            let saved = StoredImage::open(&self.tree(), image)
-                .and_then(|stored| stored.save_config(directory));
+            let saved = StoredImage::open(&self.tree(), image).and_then(|stored| stored.save_config(directory));
             saved.map_err(|error| unusable(image, &error))
         })
     }
 
     /// Copies the tree to `target`, whose parent must exist, if enough disk space is left. Leaves nothing behind if it
     /// fails. Blocks.
-    fn copy_to(
-        &self,
-        target: &Path,
-        deployed: SystemTime,
-        owner: Option<u32>,
-    ) -> Result<(), Failure> {
+    fn copy_to(&self, target: &Path, deployed: SystemTime, owner: Option<u32>) -> Result<(), Failure> {
         let package = self.packages.directories.package(&self.digest);
         let directory = target.parent().expect("a copy has a name");
         let space = self.packages.disk_space(directory)?;
@@ -163,9 +141,7 @@ impl Lease {
         let is_space_low = space.available() < metadata.bytes.saturating_mul(LOW_SPACE_COPIES);
         let low_space_lock = &self.packages.low_space_lock;
         let _guard = is_space_low.then(|| low_space_lock.lock());
-        if space.available() < metadata.bytes
-            && !shares_blocks(&package.join(cache::METADATA_FILE), directory)
-        {
+        if space.available() < metadata.bytes && !shares_blocks(&package.join(cache::METADATA_FILE), directory) {
             self.packages.free_space(&space, metadata.bytes)?;
         }
         package::copy_tree(&self.tree(), target, deployed, owner).map_err(|error| {
@@ -254,10 +230,7 @@ impl Packages {
         let mut leases = self.leases.lock();
         *leases.entry(digest.clone()).or_default() += 1;
         drop(leases);
-        Lease {
-            packages: Arc::clone(self),
-            digest: digest.clone(),
-        }
+        Lease { packages: Arc::clone(self), digest: digest.clone() }
     }
 
     /// Joins a running fetch of the package, or starts one.
@@ -350,26 +323,19 @@ impl Packages {
 
     /// The free space for one of the heart's directories.
     fn disk_space(&self, directory: &Path) -> Result<DiskSpace, Failure> {
-        DiskSpace::of(directory, self.directories.root())
-            .map_err(|error| failure_of(FailureCode::Disk, &error))
+        DiskSpace::of(directory, self.directories.root()).map_err(|error| failure_of(FailureCode::Disk, &error))
     }
 
     /// Unpacks under a temporary name, then renames: a tree under its final name is complete.
-    async fn unpack(
-        self: &Arc<Self>,
-        package: &PackageReference,
-        file: PathBuf,
-    ) -> Result<(), Failure> {
+    async fn unpack(self: &Arc<Self>, package: &PackageReference, file: PathBuf) -> Result<(), Failure> {
         let (packages, package) = (Arc::clone(self), package.clone());
         blocking(move || {
             let directory = packages.directories.partial_packages();
             let partial = directory.join(format!("{}.tree", package.digest));
             let space = packages.disk_space(&directory)?;
             let unpack = || {
-                let limits = Limits {
-                    total_bytes: Limits::default().total_bytes.min(space.available()),
-                    ..Limits::default()
-                };
+                let limits =
+                    Limits { total_bytes: Limits::default().total_bytes.min(space.available()), ..Limits::default() };
                 let unpacked = packages.unpack_to(&partial, &package, &file, &limits);
                 unpacked.map_err(|error| (error, limits))
             };
@@ -447,12 +413,8 @@ impl UnusablePackage {
 }
 
 /// Runs blocking work on another thread.
-async fn blocking(
-    work: impl FnOnce() -> Result<(), Failure> + Send + 'static,
-) -> Result<(), Failure> {
-    host::spawn_blocking(work)
-        .await
-        .map_err(|error| failure_of(FailureCode::Disk, &error))?
+async fn blocking(work: impl FnOnce() -> Result<(), Failure> + Send + 'static) -> Result<(), Failure> {
+    host::spawn_blocking(work).await.map_err(|error| failure_of(FailureCode::Disk, &error))?
 }
 
 /// Resolves when only the map of fetches has a receiver left.
@@ -471,9 +433,7 @@ const ABANDON_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_mi
 
 fn unpack_failure(error: &UnpackError) -> Failure {
     let code = match error {
-        UnpackError::Refused { .. } | UnpackError::LimitExceeded { .. } => {
-            FailureCode::PackageRefused
-        }
+        UnpackError::Refused { .. } | UnpackError::LimitExceeded { .. } => FailureCode::PackageRefused,
         UnpackError::Damaged { .. } => FailureCode::PackageDamaged,
         UnpackError::StorageFull { .. } | UnpackError::Write { .. } => FailureCode::Disk,
     };

@@ -49,19 +49,10 @@ pub(crate) fn abilities(settings: &SandboxSettings) -> impl Iterator<Item = Capa
     [
         (Capability::Compose, true),
         (Capability::Network, supports_own_networks()),
-        (
-            Capability::Isolation,
-            isolation != Isolation::None && supports_own_networks() && kernel::can_confine(),
-        ),
-        (
-            Capability::Dockerfiles,
-            fetches_builder || as_root("dockerd") || as_root("buildah"),
-        ),
+        (Capability::Isolation, isolation != Isolation::None && supports_own_networks() && kernel::can_confine()),
+        (Capability::Dockerfiles, fetches_builder || as_root("dockerd") || as_root("buildah")),
         // The layer covers only `/usr`, so `/bin` and `/lib` must be in it.
-        (
-            Capability::Apt,
-            as_root("apt-get") && Path::new("/lib").is_symlink(),
-        ),
+        (Capability::Apt, as_root("apt-get") && Path::new("/lib").is_symlink()),
     ]
     .into_iter()
     .filter_map(|(ability, has_it)| has_it.then_some(ability))
@@ -69,15 +60,12 @@ pub(crate) fn abilities(settings: &SandboxSettings) -> impl Iterator<Item = Capa
 
 /// The name that images have for this node's processor.
 pub(crate) fn node_architecture() -> String {
-    std::env::consts::ARCH
-        .replace("x86_64", "amd64")
-        .replace("aarch64", "arm64")
+    std::env::consts::ARCH.replace("x86_64", "amd64").replace("aarch64", "arm64")
 }
 
 /// The failure on a node that cannot isolate applications.
 pub(crate) fn needs_sandbox() -> Failure {
-    let text =
-        "images, `apt` and `port` need a sandbox, which this node lacks: `pm node show` says why";
+    let text = "images, `apt` and `port` need a sandbox, which this node lacks: `pm node show` says why";
     failure(FailureCode::Unsupported, text)
 }
 
@@ -122,41 +110,25 @@ impl<'a> StoredImage<'a> {
     /// Opens an image in an unpacked package.
     pub(crate) fn open(package: &Path, spec: &'a ImageSpec) -> io::Result<Self> {
         let package = File::open(package)?;
-        let manifest: Manifest =
-            serde_json::from_slice(&read_small(open_part(&package, spec, MANIFEST)?)?)?;
+        let manifest: Manifest = serde_json::from_slice(&read_small(open_part(&package, spec, MANIFEST)?)?)?;
         if manifest.layers.len() > LAYERS_MAX {
-            return Err(io::Error::other(format!(
-                "it has more than {LAYERS_MAX} layers"
-            )));
+            return Err(io::Error::other(format!("it has more than {LAYERS_MAX} layers")));
         }
-        Ok(Self {
-            spec,
-            package,
-            manifest,
-        })
+        Ok(Self { spec, package, manifest })
     }
 
     fn blob(&self, blob: &Blob) -> io::Result<File> {
-        open_part(
-            &self.package,
-            self.spec,
-            blob_name(&blob.digest).ok_or(io::ErrorKind::InvalidData)?,
-        )
+        open_part(&self.package, self.spec, blob_name(&blob.digest).ok_or(io::ErrorKind::InvalidData)?)
     }
 
     /// Its configuration.
     pub(crate) fn config(&self) -> io::Result<ImageConfig> {
-        Ok(serde_json::from_slice(&read_small(
-            self.blob(&self.manifest.config)?,
-        )?)?)
+        Ok(serde_json::from_slice(&read_small(self.blob(&self.manifest.config)?)?)?)
     }
 
     /// Copies the configuration to the directory of an instance or a command, which outlives the package.
     pub(crate) fn save_config(&self, directory: &WorkDirectory) -> io::Result<()> {
-        fs::write(
-            directory.image_config(),
-            read_small(self.blob(&self.manifest.config)?)?,
-        )
+        fs::write(directory.image_config(), read_small(self.blob(&self.manifest.config)?)?)
     }
 
     /// Applies its layers, and adds the files of the source. The caller must remove the directory after an error.
@@ -164,18 +136,13 @@ impl<'a> StoredImage<'a> {
         fs::create_dir(target.root)?;
         fs::set_permissions(target.root, Permissions::from_mode(0o755))?;
         set_owner(target.root, target.owners.map(|owners| owners.root))?;
-        let limits = Limits {
-            total_bytes: Limits::image().total_bytes.min(target.free_bytes),
-            ..Limits::image()
-        };
+        let limits = Limits { total_bytes: Limits::image().total_bytes.min(target.free_bytes), ..Limits::image() };
         let mut tree = ImageTree::open(target.root, target.owners, limits)?;
         for layer in &self.manifest.layers {
             tree.apply(self.blob(layer)?).map_err(io::Error::other)?;
         }
         let account = accounts::find(&tree, self.spec, &self.config()?)?;
-        let owner = target
-            .owners
-            .map(|owners| owners.host_id(account.user.into()));
+        let owner = target.owners.map(|owners| owners.host_id(account.user.into()));
         if let Some(owners) = target.owners.filter(|_| account.user != 0) {
             give_run_directory(&mut tree, owners, &account)?;
         }
@@ -183,31 +150,20 @@ impl<'a> StoredImage<'a> {
             let opened = open_below(&self.package, Path::new(source), OFlags::NONBLOCK);
             // The first files of a volume are often ignored, and so not part of the source.
             if matches!(opened, Err(Errno::NOENT))
-                && self
-                    .spec
-                    .volumes
-                    .iter()
-                    .any(|volume| volume.path == *sandbox_path)
+                && self.spec.volumes.iter().any(|volume| volume.path == *sandbox_path)
             {
                 continue;
             }
             let copied = opened.map_err(io::Error::from).and_then(|source| {
                 tree.replace(Path::new(sandbox_path), |path| {
                     if source.metadata()?.is_dir() {
-                        return package::copy_tree(
-                            &descriptor_path(&source),
-                            path,
-                            target.deployed,
-                            owner,
-                        );
+                        return package::copy_tree(&descriptor_path(&source), path, target.deployed, owner);
                     }
                     fs::copy(descriptor_path(&source), path).and_then(|_| set_owner(path, owner))
                 })
             });
             copied.map_err(|error| {
-                io::Error::other(format!(
-                    "could not copy `{source}` of the source to {sandbox_path}: {error}"
-                ))
+                io::Error::other(format!("could not copy `{source}` of the source to {sandbox_path}: {error}"))
             })?;
         }
         Ok(())
@@ -229,18 +185,12 @@ fn give_run_directory(tree: &mut ImageTree, owners: Owners, account: &Account) -
 
 /// The configuration that [`StoredImage::save_config`] has saved.
 pub(crate) fn saved_config(directory: &WorkDirectory) -> io::Result<ImageConfig> {
-    Ok(serde_json::from_slice(&fs::read(
-        directory.image_config(),
-    )?)?)
+    Ok(serde_json::from_slice(&fs::read(directory.image_config())?)?)
 }
 
 /// The failure of an image that could not be read or unpacked.
 pub(crate) fn unusable(spec: &ImageSpec, error: &io::Error) -> Failure {
-    let text = format!(
-        "could not use the image {}: {}",
-        spec.source,
-        host::error_chain(error)
-    );
+    let text = format!("could not use the image {}: {}", spec.source, host::error_chain(error));
     failure(FailureCode::PackageRefused, text)
 }
 
@@ -266,22 +216,14 @@ pub(crate) fn supports_own_networks() -> bool {
         }
         opened.is_ok()
     };
-    has("ip")
-        && if geteuid().is_root() {
-            has("nft")
-        } else {
-            has("pasta") && has_tun()
-        }
+    has("ip") && if geteuid().is_root() { has("nft") } else { has("pasta") && has_tun() }
 }
 
 /// The port of an image that names none. It is in `PORT` too.
 pub(crate) const DEFAULT_PORT: u16 = 8080;
 
 /// The port on which a program listens in its own network; none if it uses the allocated one.
-pub(crate) fn own_port(
-    network: Option<&AssignedNetwork>,
-    directory: &WorkDirectory,
-) -> Option<u16> {
+pub(crate) fn own_port(network: Option<&AssignedNetwork>, directory: &WorkDirectory) -> Option<u16> {
     let image_port = || saved_config(directory).ok()?.port();
     let network = network.filter(|network| !network.uses_allocated_port)?;
     Some(network.port.or_else(image_port).unwrap_or(DEFAULT_PORT))

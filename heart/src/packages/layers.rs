@@ -85,9 +85,7 @@ pub(crate) fn prune(all_layers: &Path, wanted: u64) {
 fn remove_oldest(all_layers: &Path, wanted: u64, limit: u64) {
     let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
     let files = entries(all_layers.to_owned()).flat_map(|application| entries(application.path()));
-    let mut layers: Vec<_> = files
-        .filter_map(|file| Some((file.metadata().ok()?, file.path())))
-        .collect();
+    let mut layers: Vec<_> = files.filter_map(|file| Some((file.metadata().ok()?, file.path()))).collect();
     layers.sort_by_key(|(metadata, _)| metadata.mtime());
     let total: u64 = layers.iter().map(|(metadata, _)| metadata.len()).sum();
     let mut remaining = total.saturating_sub(limit).max(wanted);

@@ -41,11 +41,7 @@ pub(crate) struct Trees {
 
 impl Trees {
     pub(crate) fn new(directories: Directories) -> Self {
-        Self {
-            directories,
-            create_locks: Default::default(),
-            links: Mutex::default(),
-        }
+        Self { directories, create_locks: Default::default(), links: Mutex::default() }
     }
 
     /// Links an instance to the tree of its version. `create` creates the tree if it does not exist. Blocks.
@@ -67,9 +63,7 @@ impl Trees {
         let mut name = format!("{version}-{digest}-{}", owner.unwrap_or_default());
         if let Some(image) = assigned.runtime.image() {
             // Types with the same image share a tree, unless they add different files.
-            let files = Digest::of(
-                format!("{:?}", (image.source.key(), &image.files, &image.user)).as_bytes(),
-            );
+            let files = Digest::of(format!("{:?}", (image.source.key(), &image.files, &image.user)).as_bytes());
             name = format!("{name}-{files}");
         }
         let link = || {
@@ -109,9 +103,7 @@ impl Trees {
                 }
             }
         }
-        unneeded
-            .iter()
-            .try_for_each(|trash| remove_if_present(trash))
+        unneeded.iter().try_for_each(|trash| remove_if_present(trash))
     }
 
     /// Removes the incomplete trees of a killed heart, then those that no instance uses.
@@ -155,10 +147,7 @@ mod tests {
     use crate::failure::failure_of;
     use crate::tests::samples;
 
-    #[expect(
-        clippy::needless_pass_by_value,
-        reason = "the signature that `map_err` needs"
-    )]
+    #[expect(clippy::needless_pass_by_value, reason = "the signature that `map_err` needs")]
     fn disk(error: io::Error) -> Failure {
         failure_of(FailureCode::Disk, &error)
     }
@@ -173,9 +162,7 @@ mod tests {
             was_created = true;
             fs::create_dir(path).map_err(disk)
         };
-        trees
-            .link(&assigned, &directory, None, create, disk)
-            .unwrap();
+        trees.link(&assigned, &directory, None, create, disk).unwrap();
         (was_created, directory)
     }
 
@@ -192,9 +179,7 @@ mod tests {
         fs::create_dir_all(directory.root()).unwrap();
 
         let create = |_: &Path| unreachable!("it is there");
-        trees
-            .link(&assigned, &directory, None, create, disk)
-            .unwrap();
+        trees.link(&assigned, &directory, None, create, disk).unwrap();
 
         assert!(directory.tree().is_dir());
     }

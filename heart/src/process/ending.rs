@@ -12,9 +12,7 @@ use node::tls::wall_clock;
 
 use super::last_output;
 use super::runs::{EVICTED_MARKER, LOGGED_MARKER};
-use super::shim::{
-    Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log,
-};
+use super::shim::{Ending, ExitRecord, LogLimits, ProcessRecord, StoredSpecification, diagnosis, log};
 use crate::machine::directories::WorkDirectory;
 use crate::sandbox::{LimitEvents, Sandbox};
 
@@ -75,9 +73,7 @@ impl End {
         });
         let record = record.as_ref();
         let stored = StoredSpecification::read(run_directory).ok();
-        let output_tail = stored
-            .as_ref()
-            .map_or_else(String::new, |stored| final_output_of(run_directory, stored));
+        let output_tail = stored.as_ref().map_or_else(String::new, |stored| final_output_of(run_directory, stored));
         let stop_requested = record.is_some_and(|record| record.stop_requested);
         let eviction = eviction(run_directory);
         let was_evicted = eviction.is_some();
@@ -92,15 +88,9 @@ impl End {
                 description.push_str(", and printed nothing");
             }
             let cause = eviction.or_else(|| cause(record?, stored.as_ref()?));
-            let sandbox = stored
-                .as_ref()
-                .and_then(|stored| stored.specification.sandbox.as_ref());
-            let has_failed = record.is_some_and(
-                |record| matches!(record.ending, Ending::Exited { code } if code != 0),
-            );
-            let cause = missing_users(sandbox.filter(|_| has_failed), &output_tail)
-                .map(str::to_owned)
-                .or(cause);
+            let sandbox = stored.as_ref().and_then(|stored| stored.specification.sandbox.as_ref());
+            let has_failed = record.is_some_and(|record| matches!(record.ending, Ending::Exited { code } if code != 0));
+            let cause = missing_users(sandbox.filter(|_| has_failed), &output_tail).map(str::to_owned).or(cause);
             description.extend(cause.map(|cause| format!(": {cause}")));
         }
         Self {
@@ -108,8 +98,7 @@ impl End {
             output_tail,
             at: record.map_or_else(wall_clock, |record| record.at),
             stop_requested,
-            has_succeeded: !stop_requested
-                && record.is_some_and(|record| record.ending == Ending::Exited { code: 0 }),
+            has_succeeded: !stop_requested && record.is_some_and(|record| record.ending == Ending::Exited { code: 0 }),
             was_cut_off: record.is_some_and(|record| record.cut_off),
             was_lost: record.is_none(),
             was_evicted,
@@ -129,11 +118,7 @@ impl End {
         let logged = stored.and_then(|stored| {
             let specification = &stored.specification;
             let line = line(self.at, message);
-            log::append_line(
-                &log_of(&self.run_directory),
-                specification.log_limits,
-                &line,
-            )?;
+            log::append_line(&log_of(&self.run_directory), specification.log_limits, &line)?;
             std::fs::write(self.run_directory.join(LOGGED_MARKER), "")
         });
         if let Err(error) = logged {
@@ -164,10 +149,7 @@ fn line(at: Timestamp, message: &str) -> String {
 /// The end of what the run in this directory has printed so far. Blocks.
 pub(crate) fn final_output(run_directory: &Path) -> String {
     let stored = StoredSpecification::read(run_directory);
-    stored.map_or_else(
-        |_| String::new(),
-        |stored| final_output_of(run_directory, &stored),
-    )
+    stored.map_or_else(|_| String::new(), |stored| final_output_of(run_directory, &stored))
 }
 
 fn final_output_of(run_directory: &Path, stored: &StoredSpecification) -> String {
@@ -200,9 +182,7 @@ pub(crate) fn describe(ending: Option<&Ending>) -> String {
 }
 
 fn signal_name(signal: i32) -> Option<&'static str> {
-    nix::sys::signal::Signal::try_from(signal)
-        .ok()
-        .map(nix::sys::signal::Signal::as_str)
+    nix::sys::signal::Signal::try_from(signal).ok().map(nix::sys::signal::Signal::as_str)
 }
 
 /// The cause that the agent recorded, if it has ended the run to free memory.
@@ -212,8 +192,7 @@ fn eviction(run_directory: &Path) -> Option<String> {
 
 /// The lack of memory or the limit that ended a script. Blocks.
 pub(super) fn resource_cause(run_directory: &Path, record: Option<&ExitRecord>) -> Option<String> {
-    eviction(run_directory)
-        .or_else(|| limit(record?, &StoredSpecification::read(run_directory).ok()?))
+    eviction(run_directory).or_else(|| limit(record?, &StoredSpecification::read(run_directory).ok()?))
 }
 
 /// The likely cause of such an end.
@@ -224,18 +203,13 @@ fn cause(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     match &record.ending {
         Ending::Exited { code: 0 } => {
             let sandbox = stored.specification.sandbox.as_ref();
-            let may_exit =
-                sandbox.is_some_and(|one| one.image.as_ref().is_some_and(|one| one.may_exit));
+            let may_exit = sandbox.is_some_and(|one| one.image.as_ref().is_some_and(|one| one.may_exit));
             (!may_exit).then(|| "the command must stay in the foreground".to_owned())
         }
-        Ending::Exited { code } if NOT_EXECUTED.contains(code) => {
-            diagnosis::explain(&stored.specification)
-        }
+        Ending::Exited { code } if NOT_EXECUTED.contains(code) => diagnosis::explain(&stored.specification),
         Ending::Exited { code } => {
             let signal = signal_name(code.checked_sub(SHELL_SIGNALS)?)?;
-            Some(format!(
-                "a shell exits like this when {signal} ended its command"
-            ))
+            Some(format!("a shell exits like this when {signal} ended its command"))
         }
         Ending::Signalled { signal } if *signal == libc::SIGKILL => {
             Some("another program sent the signal, or the machine ran out of memory".to_owned())
@@ -262,11 +236,7 @@ fn shows_user_switch(output: &str) -> bool {
 /// The limit that the application exceeded, or the machine's lack of memory.
 fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     let limits = stored.specification.sandbox.as_ref()?.limits;
-    let LimitEvents {
-        memory,
-        machine_memory,
-        pids,
-    } = record.refused;
+    let LimitEvents { memory, machine_memory, pids } = record.refused;
     // The limit may have been reached long ago, so it explains only an end that fits.
     let was_killed = match record.ending {
         Ending::Signalled { signal } => signal == libc::SIGKILL,
@@ -282,9 +252,7 @@ fn limit(record: &ExitRecord, stored: &StoredSpecification) -> Option<String> {
     }
     let has_failed = matches!(record.ending, Ending::Exited { code } if code != 0);
     let allowed = limits.pids.filter(|_| pids > 0 && has_failed)?;
-    Some(format!(
-        "it needed more than its {allowed} processes and threads"
-    ))
+    Some(format!("it needed more than its {allowed} processes and threads"))
 }
 
 #[cfg(test)]
@@ -335,9 +303,7 @@ mod tests {
         ] {
             assert!(shows_user_switch(output), "{output}");
         }
-        assert!(!shows_user_switch(
-            "+ chown app /srv\nlisten: Invalid argument"
-        ));
+        assert!(!shows_user_switch("+ chown app /srv\nlisten: Invalid argument"));
     }
 
     #[test]

@@ -19,11 +19,8 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 const LANG: &str = "C.UTF-8";
 
 /// Where Debian, Red Hat and SUSE keep the certificate authorities.
-const CA_BUNDLES: [&str; 3] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-];
+const CA_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
 /// Variables that applications cannot set.
 const RESERVED: [&str; 9] = [
     "PM_PORT",
@@ -51,20 +48,10 @@ pub(crate) struct ProcessPaths {
 impl ProcessPaths {
     /// The directories in a sandbox with this home; without one, those of the heart.
     pub(crate) fn of(home: Option<&str>, directory: &WorkDirectory) -> Self {
-        let ca_bundle = CA_BUNDLES
-            .into_iter()
-            .find(|file| std::path::Path::new(file).exists());
+        let ca_bundle = CA_BUNDLES.into_iter().find(|file| std::path::Path::new(file).exists());
         match home {
-            Some(home) => Self {
-                ca_bundle,
-                home: home.into(),
-                temporary: "/tmp".into(),
-            },
-            None => Self {
-                ca_bundle,
-                home: directory.code(),
-                temporary: directory.temporary(),
-            },
+            Some(home) => Self { ca_bundle, home: home.into(), temporary: "/tmp".into() },
+            None => Self { ca_bundle, home: directory.code(), temporary: directory.temporary() },
         }
     }
 }
@@ -74,10 +61,7 @@ pub(crate) fn for_own_script(subject: &Subject, path: &str) -> BTreeMap<String, 
     let owner = serde_json::json!({
         "application": { "name": subject.application, "workspace_stub": subject.workspace_stub },
     });
-    BTreeMap::from([
-        ("PATH".to_owned(), path.to_owned()),
-        (METADATA_VARIABLE.to_owned(), owner.to_string()),
-    ])
+    BTreeMap::from([("PATH".to_owned(), path.to_owned()), (METADATA_VARIABLE.to_owned(), owner.to_string())])
 }
 
 /// The environment of an instance's process and of its startup commands.
@@ -88,17 +72,9 @@ pub(crate) fn for_instance(
     paths: &ProcessPaths,
 ) -> BTreeMap<String, String> {
     let mut environment = base(&assigned.env, paths);
-    add_platform_vars(
-        &mut environment,
-        &assigned.subject,
-        &assigned.services,
-        node_tags,
-    );
+    add_platform_vars(&mut environment, &assigned.subject, &assigned.services, node_tags);
     environment.insert("PM_INSTANCE".to_owned(), assigned.id.to_string());
-    environment.insert(
-        "PM_INSTANCE_TYPE".to_owned(),
-        assigned.instance_type.to_string(),
-    );
+    environment.insert("PM_INSTANCE_TYPE".to_owned(), assigned.instance_type.to_string());
     if let Some(url) = assigned.subject.urls.get(&assigned.instance_type) {
         environment.insert("PM_PUBLIC_URL".to_owned(), url.clone());
     }
@@ -128,12 +104,7 @@ pub(crate) fn for_build(
     paths: &ProcessPaths,
 ) -> BTreeMap<String, String> {
     let mut environment = base(&assigned.env, paths);
-    add_platform_vars(
-        &mut environment,
-        &assigned.subject,
-        &assigned.services,
-        node_tags,
-    );
+    add_platform_vars(&mut environment, &assigned.subject, &assigned.services, node_tags);
     if let Some(run) = &assigned.run {
         let name = run.instance_type.to_string();
         environment.insert("PM_INSTANCE_TYPE".to_owned(), name);
@@ -158,27 +129,18 @@ pub(crate) fn machine(paths: &ProcessPaths) -> BTreeMap<String, String> {
         ("PATH".to_owned(), PATH.to_owned()),
         ("LANG".to_owned(), LANG.to_owned()),
         ("HOME".to_owned(), paths.home.to_string_lossy().into_owned()),
-        (
-            "TMPDIR".to_owned(),
-            paths.temporary.to_string_lossy().into_owned(),
-        ),
+        ("TMPDIR".to_owned(), paths.temporary.to_string_lossy().into_owned()),
     ]);
     // Without these, Node.js and uv trust only their own lists.
     for name in ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"] {
-        environment.extend(
-            paths
-                .ca_bundle
-                .map(|file| (name.to_owned(), file.to_owned())),
-        );
+        environment.extend(paths.ca_bundle.map(|file| (name.to_owned(), file.to_owned())));
     }
     environment
 }
 
 fn base(application: &BTreeMap<String, String>, paths: &ProcessPaths) -> BTreeMap<String, String> {
     let mut environment = machine(paths);
-    let allowed = application
-        .iter()
-        .filter(|(name, _)| !RESERVED.contains(&name.as_str()));
+    let allowed = application.iter().filter(|(name, _)| !RESERVED.contains(&name.as_str()));
     environment.extend(allowed.map(|(name, value)| (name.clone(), value.clone())));
     environment
 }
@@ -189,18 +151,10 @@ fn add_platform_vars(
     services: &ServiceCredentials,
     node_tags: &BTreeMap<String, Value>,
 ) {
-    environment.insert(
-        METADATA_VARIABLE.to_owned(),
-        subject.metadata(node_tags).to_string(),
-    );
-    let services: serde_json::Map<String, Value> = services
-        .iter()
-        .map(|(name, credentials)| (name.clone(), credentials.reveal().clone()))
-        .collect();
-    environment.insert(
-        "PM_SERVICES".to_owned(),
-        Value::Object(services).to_string(),
-    );
+    environment.insert(METADATA_VARIABLE.to_owned(), subject.metadata(node_tags).to_string());
+    let services: serde_json::Map<String, Value> =
+        services.iter().map(|(name, credentials)| (name.clone(), credentials.reveal().clone())).collect();
+    environment.insert("PM_SERVICES".to_owned(), Value::Object(services).to_string());
     if !subject.urls.is_empty() {
         let urls = subject.urls.iter();
         let urls = urls.map(|(name, url)| (name.to_string(), Value::from(url.clone())));
@@ -218,10 +172,7 @@ mod tests {
 
     fn directory() -> ProcessPaths {
         let directory = WorkDirectory::at(PathBuf::from("/data/instances/1"));
-        ProcessPaths {
-            ca_bundle: None,
-            ..ProcessPaths::of(None, &directory)
-        }
+        ProcessPaths { ca_bundle: None, ..ProcessPaths::of(None, &directory) }
     }
 
     #[test]

@@ -30,8 +30,7 @@ const FRAGMENT_MAX_CHARACTERS: usize = 40;
 
 /// The end of the output in a log since the offset `start`; empty if there is none.
 pub(crate) fn since(log_directory: &Path, start: u64) -> String {
-    read(log_directory, start)
-        .unwrap_or_else(|error| format!("(could not read the output: {error})"))
+    read(log_directory, start).unwrap_or_else(|error| format!("(could not read the output: {error})"))
 }
 
 fn read(log_directory: &Path, start: u64) -> io::Result<String> {
@@ -155,8 +154,7 @@ mod tests {
         // Slightly more than a screen; more than is read; megabytes.
         for repeats in [1_000, 50_000, 1_000_000] {
             let stack = "at f ".repeat(repeats);
-            let line =
-                format!("connecting\n{{\"fatal\": \"no database\", \"stack\": \"{stack}\"}}");
+            let line = format!("connecting\n{{\"fatal\": \"no database\", \"stack\": \"{stack}\"}}");
             for end in ["", "\n", "\nbye\n"] {
                 let tail = after(format!("{line}{end}").as_bytes());
 
@@ -185,39 +183,25 @@ mod tests {
     fn progress_bar_shows_only_its_final_state() {
         let bar: String = (0..=100).map(|done| format!("\r{done} %")).collect();
 
-        assert_eq!(
-            after(format!("{bar}\ndone\r\n").as_bytes()),
-            "100 %\ndone\n"
-        );
+        assert_eq!(after(format!("{bar}\ndone\r\n").as_bytes()), "100 %\ndone\n");
         assert_eq!(after(bar.repeat(1_000).as_bytes()), "100 %\n");
         assert_eq!(after(b"1 %\r2 %\r\x1b[K"), "2 %\n");
     }
 
     #[test]
     fn colours_and_other_control_characters_are_left_out() {
-        assert_eq!(
-            after(b"\x1b[1;31mERROR\x1b[0m no \x07database\x1b]0;title\x07\n"),
-            "ERROR no database\n"
-        );
+        assert_eq!(after(b"\x1b[1;31mERROR\x1b[0m no \x07database\x1b]0;title\x07\n"), "ERROR no database\n");
         assert_eq!(after(b"w\0i\0d\0e\0\n\0"), "wide\n");
     }
 
     #[test]
     fn binary_output_is_replaced_with_a_placeholder() {
-        let binary: Vec<u8> = (0..200_000_u32)
-            .map(|number| number.wrapping_mul(number).to_le_bytes()[1] | 0x80)
-            .collect();
+        let binary: Vec<u8> =
+            (0..200_000_u32).map(|number| number.wrapping_mul(number).to_le_bytes()[1] | 0x80).collect();
 
         assert_eq!(after(&binary), format!("{BINARY_LINE}\n"));
-        let mixed = [
-            b"ahead of it\n".as_slice(),
-            &[0xff; 5_000],
-            b"\n\xff\xff\xff\xff\xff\xff\xff\xff\nafter it",
-        ];
-        assert_eq!(
-            after(&mixed.concat()).lines().collect::<Vec<_>>(),
-            ["ahead of it", BINARY_LINE, "after it"]
-        );
+        let mixed = [b"ahead of it\n".as_slice(), &[0xff; 5_000], b"\n\xff\xff\xff\xff\xff\xff\xff\xff\nafter it"];
+        assert_eq!(after(&mixed.concat()).lines().collect::<Vec<_>>(), ["ahead of it", BINARY_LINE, "after it"]);
         assert_eq!(after(b"nicht verf\xfcgbar\n"), "nicht verf\u{fffd}gbar\n");
         let chunks = [[0xff; 60].as_slice(), b"\nu16Q\n"].concat().repeat(500);
         let chunks = after(&[&chunks, b"fatal: bad key".as_slice()].concat());

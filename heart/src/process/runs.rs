@@ -79,17 +79,11 @@ impl Runs {
             crash.at(CrashPoint::AfterSpawn);
             launched
         });
-        launched
-            .await
-            .map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
+        launched.await.map_err(|error| failure_of(FailureCode::LaunchFailed, &error))?
     }
 }
 
-fn launch(
-    spawner: &Spawner,
-    specification: &Specification,
-    run_directory: &Path,
-) -> Result<ProcessRecord, Failure> {
+fn launch(spawner: &Spawner, specification: &Specification, run_directory: &Path) -> Result<ProcessRecord, Failure> {
     let disk = disk_failure("write the specification of the process");
     for marker in [PASSED_MARKER, LOGGED_MARKER, EVICTED_MARKER] {
         remove_if_present(&run_directory.join(marker)).map_err(disk)?;
@@ -100,15 +94,8 @@ fn launch(
         Ok(Started::Failed { message }) => {
             let program = specification.arguments.first();
             // The explanations are about the node's system.
-            let has_image = specification
-                .sandbox
-                .as_ref()
-                .is_some_and(|sandbox| sandbox.image.is_some());
-            let reason = if has_image {
-                None
-            } else {
-                diagnosis::explain(specification)
-            };
+            let has_image = specification.sandbox.as_ref().is_some_and(|sandbox| sandbox.image.is_some());
+            let reason = if has_image { None } else { diagnosis::explain(specification) };
             let text = reason.map_or(message, |reason| {
                 let program = program.map_or("", String::as_str);
                 format!("could not start `{program}`: {reason}")
@@ -203,11 +190,7 @@ pub(crate) async fn kill(run_directory: PathBuf, instance: InstanceId) -> io::Re
 
 /// Kills what is left of a run, with several attempts, because the next run starts once this one is reported as ended.
 /// Returns false if all attempts fail.
-pub(crate) async fn ensure_killed(
-    run_directory: &Path,
-    instance: InstanceId,
-    tries: usize,
-) -> bool {
+pub(crate) async fn ensure_killed(run_directory: &Path, instance: InstanceId, tries: usize) -> bool {
     let mut retries = tokio::time::interval(KILL_RETRY_DELAY);
     for _ in 0..tries {
         retries.tick().await;
@@ -222,11 +205,7 @@ pub(crate) async fn ensure_killed(
 }
 
 /// Kills what is left of the run of `process`, but not a later run in the same directory.
-pub(crate) async fn kill_run(
-    run_directory: PathBuf,
-    instance: InstanceId,
-    process: ProcessRecord,
-) -> io::Result<()> {
+pub(crate) async fn kill_run(run_directory: PathBuf, instance: InstanceId, process: ProcessRecord) -> io::Result<()> {
     host::blocking(move || shim::kill_tree_of(&run_directory, instance, &process)).await
 }
 

@@ -23,9 +23,7 @@ pub(crate) use self::and_lists::check_and_lists;
 use super::ending::{describe, missing_users, resource_cause};
 use super::last_output;
 use super::runs::{self, Runs};
-use super::shim::{
-    self, Ending, ExitRecord, Lease, LogLimits, ProcessRecord, Secrets, Specification,
-};
+use super::shim::{self, Ending, ExitRecord, Lease, LogLimits, ProcessRecord, Secrets, Specification};
 use crate::failure::{disk_failure, failure, failure_of};
 use crate::sandbox::{Mount, SCRIPT, Sandbox};
 
@@ -93,11 +91,7 @@ pub(crate) struct Scripts<'a> {
 
 impl Scripts<'_> {
     /// Runs all scripts. Everything that they started has ended when this returns.
-    pub(crate) async fn run(
-        &self,
-        runs: &Runs,
-        cancelled: &CancellationToken,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn run(&self, runs: &Runs, cancelled: &CancellationToken) -> Result<(), Failure> {
         let deadline = Instant::now() + self.limit.duration();
         let start = shim::log::length(&self.log_directory).unwrap_or(0);
         for script in self.scripts {
@@ -120,9 +114,7 @@ impl Scripts<'_> {
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
         let specification = self.specification(script)?;
-        let process = runs
-            .launch(specification, self.run_directory.clone())
-            .await?;
+        let process = runs.launch(specification, self.run_directory.clone()).await?;
         let outcome = tokio::select! {
             () = self.ended(&process) => None,
             () = cancelled.cancelled() => {
@@ -145,18 +137,10 @@ impl Scripts<'_> {
     fn specification(&self, script: &ShellScript) -> Result<Specification, Failure> {
         let path = self.run_directory.join("script.sh");
         let user = self.sandbox.as_ref().and_then(Sandbox::process_user);
-        let has_image = self
-            .sandbox
-            .as_ref()
-            .is_some_and(|sandbox| sandbox.image.is_some());
+        let has_image = self.sandbox.as_ref().is_some_and(|sandbox| sandbox.image.is_some());
         let is_direct = has_image && script.commands == [EXECUTE];
         let written = std::fs::create_dir_all(&self.run_directory)
-            .and_then(|()| {
-                write_script(
-                    &path,
-                    &text(if has_image { IMAGE_PRELUDE } else { PRELUDE }, script),
-                )
-            })
+            .and_then(|()| write_script(&path, &text(if has_image { IMAGE_PRELUDE } else { PRELUDE }, script)))
             .and_then(|()| set_owner(&path, user));
         written.map_err(disk_failure("write the script"))?;
         let mut sandbox = self.sandbox.clone();
@@ -169,14 +153,11 @@ impl Scripts<'_> {
         };
         Ok(Specification {
             instance: self.instance,
-            arguments: [
-                if has_image { "/bin/sh" } else { "bash" }.to_owned(),
-                script,
-            ]
-            .into_iter()
-            .filter(|_| !is_direct)
-            .chain(self.arguments.iter().cloned())
-            .collect(),
+            arguments: [if has_image { "/bin/sh" } else { "bash" }.to_owned(), script]
+                .into_iter()
+                .filter(|_| !is_direct)
+                .chain(self.arguments.iter().cloned())
+                .collect(),
             environment: self.environment.clone(),
             secrets: self.secrets.clone(),
             streams: None,
@@ -201,10 +182,7 @@ impl Scripts<'_> {
     async fn stop(&self, process: &ProcessRecord) {
         runs::request_stop(process);
         let timeout = GRACE.duration() + crate::instances::local::KILL_MARGIN.duration();
-        if tokio::time::timeout(timeout, self.ended(process))
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(timeout, self.ended(process)).await.is_err() {
             self.kill().await;
         }
     }
@@ -214,8 +192,7 @@ impl Scripts<'_> {
     }
 
     fn check_exit(&self) -> Result<(), Failure> {
-        let record = ExitRecord::read(&self.run_directory)
-            .map_err(|error| failure_of(FailureCode::Disk, &error))?;
+        let record = ExitRecord::read(&self.run_directory).map_err(|error| failure_of(FailureCode::Disk, &error))?;
         if record.as_ref().is_some_and(|record| record.cut_off) {
             return Err(failure(
                 FailureCode::Aborted,
@@ -243,11 +220,7 @@ fn write_script(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn text(prelude: &str, script: &ShellScript) -> String {
-    let mut text = if prelude == PRELUDE {
-        format!("{ENVIRONMENT_FILE}{prelude}")
-    } else {
-        prelude.to_owned()
-    };
+    let mut text = if prelude == PRELUDE { format!("{ENVIRONMENT_FILE}{prelude}") } else { prelude.to_owned() };
     for command in &script.commands {
         writeln!(text, "{command}").expect("writing to a String cannot fail");
     }
@@ -262,9 +235,7 @@ mod tests {
     use super::*;
 
     fn run(commands: &[&str]) -> (bool, String) {
-        let script = ShellScript {
-            commands: commands.iter().map(|line| (*line).to_owned()).collect(),
-        };
+        let script = ShellScript { commands: commands.iter().map(|line| (*line).to_owned()).collect() };
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("script.sh");
         write_script(&path, &text(PRELUDE, &script)).unwrap();
@@ -322,10 +293,7 @@ mod tests {
     fn failure_before_and_is_reported_with_its_command() {
         let (_, output) = run(&[&check_and_lists("true && sh -c 'exit 3' && echo b")]);
 
-        assert_eq!(
-            output,
-            "paasmaker: this command ended with status 3: sh -c 'exit 3'\n"
-        );
+        assert_eq!(output, "paasmaker: this command ended with status 3: sh -c 'exit 3'\n");
     }
 
     #[test]
@@ -339,10 +307,7 @@ mod tests {
 
         assert!(!is_success);
         assert!(output.starts_with("one\n"));
-        assert!(
-            output.contains("ended with status 2: ls /absent/x"),
-            "{output}"
-        );
+        assert!(output.contains("ended with status 2: ls /absent/x"), "{output}");
         assert!(!output.contains("two"));
     }
 }

@@ -16,11 +16,7 @@ impl Runtime for Go {
     fn versions(&self) -> Versions {
         Versions::Installed(&Language {
             program: "go",
-            install_roots: &[
-                ".asdf/installs/golang/*/go/bin",
-                ".local/share/mise/installs/go/*/bin",
-                "sdk/*/bin",
-            ],
+            install_roots: &[".asdf/installs/golang/*/go/bin", ".local/share/mise/installs/go/*/bin", "sdk/*/bin"],
             commands: &[("go", "")],
             version_flag: "version",
             ..Language::DEFAULT

@@ -23,8 +23,7 @@ const SLOW_LIMIT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The machine is searched on first use.
-static KNOWN: LazyLock<Mutex<Search>> =
-    LazyLock::new(|| Mutex::new(Search::default().repeat(modified())));
+static KNOWN: LazyLock<Mutex<Search>> = LazyLock::new(|| Mutex::new(Search::default().repeat(modified())));
 
 /// False once the heart has found that it cannot build sandboxes.
 static HAS_SANDBOXES: AtomicBool = AtomicBool::new(true);
@@ -76,19 +75,13 @@ pub(crate) async fn wait_for_versions(runtime: &str) {
 
 /// The versions of a runtime, oldest first.
 pub(super) fn versions(runtime: &str) -> Vec<Installed> {
-    KNOWN
-        .lock()
-        .versions
-        .get(runtime)
-        .cloned()
-        .unwrap_or_default()
+    KNOWN.lock().versions.get(runtime).cloned().unwrap_or_default()
 }
 
 /// Searches the machine if its directories have changed or a program was slow, and returns true then. Blocks.
 pub fn search_again() -> bool {
     let (modified, known) = (modified(), KNOWN.lock().clone());
-    if known.modified == modified && known.slow.is_empty() && known.has_sandboxes == has_sandboxes()
-    {
+    if known.modified == modified && known.slow.is_empty() && known.has_sandboxes == has_sandboxes() {
         return false;
     }
     let search = known.repeat(modified);
@@ -119,8 +112,5 @@ fn modified() -> Vec<SystemTime> {
         .flat_map(|(_, language)| language.directories())
         .chain(PACKAGE_DATABASES.map(PathBuf::from))
         .collect();
-    paths
-        .iter()
-        .filter_map(|path| path.metadata().ok()?.modified().ok())
-        .collect()
+    paths.iter().filter_map(|path| path.metadata().ok()?.modified().ok()).collect()
 }

@@ -83,9 +83,7 @@ impl Version {
             // Ruby appends the patch level.
             let word = word.split_once('p').map_or(word, |(version, _)| version);
             // The additions of Node.js, Go, Redis and MariaDB, and of builds that are newer than a release.
-            let numbers = word
-                .split_once("-MariaDB")
-                .map_or(word, |(version, _)| version);
+            let numbers = word.split_once("-MariaDB").map_or(word, |(version, _)| version);
             let numbers = numbers
                 .trim_start_matches('v')
                 .trim_start_matches('=')
@@ -120,12 +118,8 @@ const LATEST: &str = common::manifest::runtime::LATEST;
 
 /// The newest version that matches the request. Whole numbers are compared: `3.1` does not match `3.11`.
 pub(super) fn newest<'a>(installed: &'a [Installed], requested: &str) -> Option<&'a Installed> {
-    let is_match = |version: &Version| {
-        requested == LATEST
-            || version
-                .prefixes()
-                .any(|prefix| prefix.to_string() == requested)
-    };
+    let is_match =
+        |version: &Version| requested == LATEST || version.prefixes().any(|prefix| prefix.to_string() == requested);
     let matching = installed.iter().filter(|found| is_match(&found.version));
     matching.max_by_key(|found| &found.version)
 }
@@ -178,10 +172,7 @@ impl Language {
         }
         // Ask all at the same time, so that this takes no longer than the slowest.
         let deadline = Instant::now() + ANSWER_LIMIT;
-        let queries: Vec<_> = programs
-            .iter()
-            .map(|program| VersionQuery::start(program, self.version_flag))
-            .collect();
+        let queries: Vec<_> = programs.iter().map(|program| VersionQuery::start(program, self.version_flag)).collect();
         let outputs: Vec<_> = queries.iter().map(|query| query.output(deadline)).collect();
         let is_complete = outputs.iter().all(Option::is_some);
         let mut found = BTreeMap::new();
@@ -198,10 +189,7 @@ impl Language {
         }
         let found = found.into_iter();
         let installed = found.map(|(version, program)| Installed { version, program });
-        FoundVersions {
-            installed: installed.collect(),
-            is_complete,
-        }
+        FoundVersions { installed: installed.collect(), is_complete }
     }
 
     /// The language's programs in a directory. Scripts are skipped, because they only choose one of the others each
@@ -209,10 +197,8 @@ impl Language {
     fn programs(&self, directory: &Path) -> impl Iterator<Item = PathBuf> {
         let is_named = |path: &PathBuf| {
             let name = path.file_name().and_then(|name| name.to_str());
-            let version = name.and_then(|name| {
-                name.strip_prefix(self.program)
-                    .or_else(|| name.strip_prefix(self.fork?))
-            });
+            let version =
+                name.and_then(|name| name.strip_prefix(self.program).or_else(|| name.strip_prefix(self.fork?)));
             version.is_some_and(|rest| rest.chars().all(|c| c.is_ascii_digit() || c == '.'))
         };
         let matching = entries(directory).filter(is_named);
@@ -225,12 +211,7 @@ impl Language {
     ///
     /// The commands are scripts, because a program that is started through a link would consider the link its own
     /// path, and write it into the files that it installs.
-    pub(super) fn path(
-        &self,
-        installed: &Installed,
-        commands: &Path,
-        path: &str,
-    ) -> io::Result<String> {
+    pub(super) fn path(&self, installed: &Installed, commands: &Path, path: &str) -> io::Result<String> {
         let program = installed.program.to_string_lossy();
         for (name, arguments) in self.commands {
             write_command(commands, name, &program, arguments)?;
@@ -239,22 +220,14 @@ impl Language {
         // The directory of the program, unless it is already in the `PATH`.
         let bin_dir = installed.program.parent().map(Path::to_owned);
         let bin_dir = bin_dir.filter(|bin_dir| !others.contains(bin_dir));
-        let all = [commands.to_owned()]
-            .into_iter()
-            .chain(bin_dir)
-            .chain(others);
+        let all = [commands.to_owned()].into_iter().chain(bin_dir).chain(others);
         let joined = env::join_paths(all).map_err(io::Error::other)?;
         Ok(joined.to_string_lossy().into_owned())
     }
 }
 
 /// Writes a command that runs another program with arguments.
-pub(super) fn write_command(
-    directory: &Path,
-    name: &str,
-    program: &str,
-    arguments: &str,
-) -> io::Result<()> {
+pub(super) fn write_command(directory: &Path, name: &str, program: &str, arguments: &str) -> io::Result<()> {
     let executable = || Permissions::from_mode(0o755);
     fs::create_dir_all(directory)?;
     fs::set_permissions(directory, executable())?;
@@ -316,10 +289,7 @@ mod tests {
     fn each_version_is_offered_under_all_its_prefixes() {
         let installed = installed(&["3.11.2", "3.9.18", "3.11.10"]);
 
-        assert_eq!(
-            prefixes(&installed),
-            ["3", "3.9", "3.9.18", "3.11", "3.11.2", "3.11.10", LATEST]
-        );
+        assert_eq!(prefixes(&installed), ["3", "3.9", "3.9.18", "3.11", "3.11.2", "3.11.10", LATEST]);
     }
 
     #[test]
@@ -329,14 +299,8 @@ mod tests {
         assert_eq!(output_of("Python 3.11.7").as_deref(), Some("3.11.7"));
         assert_eq!(output_of("Python 3.12.0+").as_deref(), Some("3.12.0"));
         assert_eq!(output_of("v20.20.2").as_deref(), Some("20.20.2"));
-        assert_eq!(
-            output_of("ruby 3.1.2p20 (2022-04-12)").as_deref(),
-            Some("3.1.2")
-        );
-        assert_eq!(
-            output_of("openjdk 17.0.15 2025-04-15").as_deref(),
-            Some("17.0.15")
-        );
+        assert_eq!(output_of("ruby 3.1.2p20 (2022-04-12)").as_deref(), Some("3.1.2"));
+        assert_eq!(output_of("openjdk 17.0.15 2025-04-15").as_deref(), Some("17.0.15"));
         let go = output_of("go version go1.19.8 linux/amd64");
         assert_eq!(go.as_deref(), Some("1.19.8"));
         let mariadb = output_of("mariadbd  Ver 10.11.14-MariaDB-0+deb12u2 for debian-linux-gnu");
@@ -357,10 +321,7 @@ mod tests {
         }
         fs::write(path("tool9"), "#!/bin/sh\necho 9.9.9\n").unwrap();
         std::os::unix::fs::symlink(path("absent"), path("tool8")).unwrap();
-        let language = Language {
-            program: "tool",
-            ..Language::DEFAULT
-        };
+        let language = Language { program: "tool", ..Language::DEFAULT };
 
         let found: Vec<PathBuf> = language.programs(temp_dir.path()).collect();
 
@@ -371,11 +332,7 @@ mod tests {
     /// X11
     #[test]
     fn version_that_is_too_old_is_not_offered() {
-        let tar = |oldest| Language {
-            program: "tar",
-            oldest,
-            ..Language::DEFAULT
-        };
+        let tar = |oldest| Language { program: "tar", oldest, ..Language::DEFAULT };
         let found = |oldest| tar(oldest).installed_in(&["/bin".into()]).unwrap().len();
 
         assert_eq!((found(&[1]), found(&[99])), (1, 0));
@@ -384,15 +341,8 @@ mod tests {
     #[test]
     fn commands_of_the_chosen_version_come_first_in_the_path() {
         let temp_dir = tempfile::tempdir().unwrap();
-        let installed = Installed {
-            version: Version(vec![1]),
-            program: PathBuf::from("/bin/echo"),
-        };
-        let language = Language {
-            program: "echo",
-            commands: &[("say", ""), ("greet", "hello")],
-            ..Language::DEFAULT
-        };
+        let installed = Installed { version: Version(vec![1]), program: PathBuf::from("/bin/echo") };
+        let language = Language { program: "echo", commands: &[("say", ""), ("greet", "hello")], ..Language::DEFAULT };
         let commands = temp_dir.path().join("bin");
 
         let path = language.path(&installed, &commands, "/usr/bin").unwrap();

@@ -17,8 +17,7 @@ pub(crate) const SERVER_PREFIX: &str = "paasmaker.server.";
 
 /// True if the run in this directory is a managed server. Blocks.
 pub fn is_managed_server(run_directory: &Path) -> bool {
-    StoredSpecification::read(run_directory)
-        .is_ok_and(|stored| stored.specification.is_managed_server())
+    StoredSpecification::read(run_directory).is_ok_and(|stored| stored.specification.is_managed_server())
 }
 
 impl Specification {
@@ -47,18 +46,10 @@ impl Runtime for &'static ServerKind {
     fn arguments(&self, start: &Start<'_>, program: Option<&Path>) -> Result<Vec<String>, Failure> {
         let text = |path: &Path| path.to_string_lossy().into_owned();
         let program = program.map(text).ok_or_else(|| {
-            let reason = format!(
-                "the programs of `{}` on this node are missing: install them again",
-                self.runtime
-            );
+            let reason = format!("the programs of `{}` on this node are missing: install them again", self.runtime);
             failure(FailureCode::Unsupported, reason)
         })?;
-        let words = [
-            text(start.pm),
-            VERB.to_owned(),
-            self.runtime.to_owned(),
-            program,
-        ];
+        let words = [text(start.pm), VERB.to_owned(), self.runtime.to_owned(), program];
         let mut words = Vec::from(words);
         words.extend(start.is_local.then(|| LOCAL.to_owned()));
         Ok(words)

@@ -22,12 +22,7 @@ impl Runtime for Python {
                 ".local/share/mise/installs/python/*/bin",
                 ".local/share/uv/python/*/bin",
             ],
-            commands: &[
-                ("python", ""),
-                ("python3", ""),
-                ("pip", "-m pip"),
-                ("pip3", "-m pip"),
-            ],
+            commands: &[("python", ""), ("python3", ""), ("pip", "-m pip"), ("pip3", "-m pip")],
             local_bin: ".venv/bin",
             ..Language::DEFAULT
         })

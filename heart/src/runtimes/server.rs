@@ -83,14 +83,8 @@ struct ServerSettings {
 
 /// Executes the server that the arguments name, or runs a task on its data.
 pub fn main() -> ExitCode {
-    let words: Vec<String> = env::args_os()
-        .skip(2)
-        .map(|word| word.display().to_string())
-        .collect();
-    let (outcome, context) = match words
-        .split_first()
-        .map(|(verb, rest)| (verb.as_str(), rest))
-    {
+    let words: Vec<String> = env::args_os().skip(2).map(|word| word.display().to_string()).collect();
+    let (outcome, context) = match words.split_first().map(|(verb, rest)| (verb.as_str(), rest)) {
         Some(("dump", arguments)) => (dump::run(arguments), ""),
         Some(("end-abandoned", [port])) => (abandoned::end(port), ""),
         Some(("replay", arguments)) => (replay::run(arguments), "could not replay the archive: "),
@@ -108,10 +102,7 @@ pub fn main() -> ExitCode {
 fn start() -> io::Result<()> {
     let mut args = env::args_os().skip(2);
     let usage = || io::Error::other("`pm server` is started by the heart: KIND PROGRAM");
-    let (kind, program) = (
-        args.next().ok_or_else(usage)?,
-        args.next().ok_or_else(usage)?,
-    );
+    let (kind, program) = (args.next().ok_or_else(usage)?, args.next().ok_or_else(usage)?);
     let kind = KINDS.iter().find(|known| kind == known.runtime);
     let kind = kind.ok_or_else(usage)?;
     let is_local = args.next().is_some_and(|arg| arg == LOCAL);
@@ -123,10 +114,7 @@ fn start() -> io::Result<()> {
 
 /// Replaces this process with a server.
 fn execute(mut command: Command) -> io::Result<()> {
-    let error = command
-        .env_remove(PASSWORD)
-        .env_remove("PM_SERVICES")
-        .exec();
+    let error = command.env_remove(PASSWORD).env_remove("PM_SERVICES").exec();
     let program = command.get_program().display().to_string();
     Err(io::Error::new(error.kind(), format!("{program}: {error}")))
 }
@@ -134,8 +122,7 @@ fn execute(mut command: Command) -> io::Result<()> {
 /// Takes a lock that this process and all its descendants hold.
 fn lock(data: &Path, operation: FlockOperation) -> io::Result<File> {
     let lock = File::create(data.join("lock"))?;
-    flock(&lock, operation)
-        .map_err(|_| io::Error::other("another server or an upgrade still uses its data"))?;
+    flock(&lock, operation).map_err(|_| io::Error::other("another server or an upgrade still uses its data"))?;
     fcntl_setfd(&lock, FdFlags::empty())?;
     Ok(lock)
 }
@@ -148,8 +135,7 @@ impl ServerSettings {
     fn from_environment(program: PathBuf, port: u16, is_local: bool) -> io::Result<Self> {
         let services: Value = serde_json::from_str(&variable("PM_SERVICES")?)?;
         let data = services[DATA]["directory"].as_str();
-        let data =
-            data.ok_or_else(|| io::Error::other("PM_SERVICES has no directory for its data"))?;
+        let data = data.ok_or_else(|| io::Error::other("PM_SERVICES has no directory for its data"))?;
         let machine = rustix::system::sysinfo();
         let total = u64::from(machine.mem_unit) * machine.totalram;
         Ok(Self {
@@ -164,11 +150,7 @@ impl ServerSettings {
 
     /// The server's data directory. If it does not exist, `make` creates it under another name, and it is renamed when
     /// it is complete.
-    fn directory(
-        &self,
-        name: &str,
-        make: impl FnOnce(&Path) -> io::Result<()>,
-    ) -> io::Result<PathBuf> {
+    fn directory(&self, name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
         let path = self.data.join(name);
         if !path.exists() {
             let partial = self.data.join(format!("{name}.partial"));
@@ -199,8 +181,5 @@ fn run(command: &mut Command) -> io::Result<()> {
     }
     let output = [ended.stdout, ended.stderr].concat();
     let output = String::from_utf8_lossy(&output).trim().to_owned();
-    Err(io::Error::other(format!(
-        "{name} failed with {}: {output}",
-        ended.status
-    )))
+    Err(io::Error::other(format!("{name} failed with {}: {output}", ended.status)))
 }

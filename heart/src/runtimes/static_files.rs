@@ -70,9 +70,8 @@ fn is_immutable(assigned: &AssignedInstance) -> bool {
 
 /// `path` below `root`, unless its text or a link in it leads outside.
 fn resolve_within(root: &Path, path: &str) -> Option<PathBuf> {
-    let is_inside = Path::new(path)
-        .components()
-        .all(|component| matches!(component, Component::Normal(_) | Component::CurDir));
+    let is_inside =
+        Path::new(path).components().all(|component| matches!(component, Component::Normal(_) | Component::CurDir));
     (is_inside && !escapes_root(root, path)).then(|| root.join(path))
 }
 
@@ -93,13 +92,10 @@ mod tests {
 
     #[test]
     fn site_with_kept_or_written_files_is_not_immutable() {
-        let [plain, mut kept, mut started, mut stored] =
-            [1, 2, 3, 4].map(crate::tests::samples::instance);
+        let [plain, mut kept, mut started, mut stored] = [1, 2, 3, 4].map(crate::tests::samples::instance);
 
         kept.keep = serde_json::from_str(r#"{"directory": "kept", "paths": []}"#).unwrap();
-        started.startup.push(ShellScript {
-            commands: vec!["date >index.html".to_owned()],
-        });
+        started.startup.push(ShellScript { commands: vec!["date >index.html".to_owned()] });
         stored.directories.push("uploads".to_owned());
 
         assert!(is_immutable(&plain));
@@ -110,10 +106,7 @@ mod tests {
     fn document_root_must_be_inside_the_application() {
         let root = Path::new("/code");
 
-        assert_eq!(
-            resolve_within(root, "public"),
-            Some(PathBuf::from("/code/public"))
-        );
+        assert_eq!(resolve_within(root, "public"), Some(PathBuf::from("/code/public")));
         assert_eq!(resolve_within(root, "."), Some(PathBuf::from("/code/.")));
         assert_eq!(resolve_within(root, ""), Some(PathBuf::from("/code/")));
         for outside in ["..", "a/../..", "/etc", "a/../b"] {

@@ -32,10 +32,7 @@ impl VersionQuery {
         Arc::clone(pending.entry(program.to_owned()).or_insert_with(|| {
             let mut command = Command::new(program);
             command.arg(flag).stdin(Stdio::null());
-            let query = Arc::new(Self {
-                program: program.to_owned(),
-                ..Self::default()
-            });
+            let query = Arc::new(Self { program: program.to_owned(), ..Self::default() });
             let shared = Arc::clone(&query);
             std::thread::spawn(move || {
                 let result = command.output();
@@ -84,9 +81,7 @@ mod tests {
         let (cat, pipe) = (Path::new("/bin/cat"), directory.path().join("pipe"));
         let created = Command::new("mkfifo").arg(&pipe).status().unwrap();
         assert!(created.success());
-        let ask = |limit: Duration| {
-            VersionQuery::start(cat, pipe.to_str().unwrap()).output(Instant::now() + limit)
-        };
+        let ask = |limit: Duration| VersionQuery::start(cat, pipe.to_str().unwrap()).output(Instant::now() + limit);
 
         let early = ask(Duration::ZERO);
         std::fs::write(&pipe, "1.2.3").unwrap();

@@ -16,24 +16,13 @@ use super::{Files, NODE_SETTINGS, Sandbox, descriptor_path, open_below, read_onl
 pub(crate) const APT_LAYER: &str = ".pm-apt";
 
 /// The parts of the node that `apt-get` and the scripts of packages need. Only changes to the first two are kept.
-const SYSTEM: [&str; 6] = [
-    "usr",
-    "etc",
-    "var/lib/dpkg",
-    "var/lib/ucf",
-    "var/lib/php",
-    "var/cache/debconf",
-];
+const SYSTEM: [&str; 6] = ["usr", "etc", "var/lib/dpkg", "var/lib/ucf", "var/lib/php", "var/cache/debconf"];
 
 impl Sandbox {
     /// Mounts the node's system as if the sandbox's users owned it, with a layer for changes above it.
     pub(super) fn mount_system(&self, site: &Path, changes: &Path, users: &File) -> io::Result<()> {
-        for part in SYSTEM
-            .into_iter()
-            .filter(|part| Path::new("/").join(part).is_dir())
-        {
-            let [lower, upper, work] =
-                ["lower", "upper", "work"].map(|kind| changes.join(kind).join(part));
+        for part in SYSTEM.into_iter().filter(|part| Path::new("/").join(part).is_dir()) {
+            let [lower, upper, work] = ["lower", "upper", "work"].map(|kind| changes.join(kind).join(part));
             for directory in [&lower, &upper, &work, &site.join(part)] {
                 fs::create_dir_all(directory)?;
             }
@@ -41,16 +30,9 @@ impl Sandbox {
             read_only::mount_mapped(&Path::new("/").join(part), &lower, users)?;
             let [lower, upper, work] = [lower.display(), upper.display(), work.display()];
             // The layer must make sense without its extended attributes, which packages do not keep.
-            let options = format!(
-                "lowerdir={lower},upperdir={upper},workdir={work},index=off,metacopy=off,redirect_dir=off"
-            );
-            attach(
-                None,
-                &site.join(part),
-                Some("overlay"),
-                MsFlags::MS_NODEV,
-                Some(&options),
-            )?;
+            let options =
+                format!("lowerdir={lower},upperdir={upper},workdir={work},index=off,metacopy=off,redirect_dir=off");
+            attach(None, &site.join(part), Some("overlay"), MsFlags::MS_NODEV, Some(&options))?;
         }
         Ok(())
     }
@@ -62,13 +44,7 @@ impl Sandbox {
         }
         let (Files::Own(package) | Files::Layered { tree: package, .. }) = &self.files;
         let package = File::open(package)?;
-        let open = || {
-            open_below(
-                &package,
-                Path::new(APT_LAYER),
-                OFlags::PATH | OFlags::DIRECTORY,
-            )
-        };
+        let open = || open_below(&package, Path::new(APT_LAYER), OFlags::PATH | OFlags::DIRECTORY);
         let Ok(all) = open() else {
             return Ok(());
         };
@@ -105,10 +81,7 @@ fn check_public(layer: &Path, host_path: &Path) -> io::Result<()> {
         match host_entry.symlink_metadata() {
             Ok(found) if found.is_dir() && entry.file_type()?.is_dir() => {
                 if found.mode() & 0o005 != 0o005 {
-                    return Err(io::Error::other(format!(
-                        "{} is private on this node",
-                        host_entry.display()
-                    )));
+                    return Err(io::Error::other(format!("{} is private on this node", host_entry.display())));
                 }
                 check_public(&entry.path(), &host_entry)?;
             }

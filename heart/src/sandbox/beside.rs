@@ -39,8 +39,7 @@ impl Sandbox {
             ("mnt", CloneFlags::CLONE_NEWNS, true),
         ];
         for (name, kind, _) in namespaces.into_iter().filter(|(_, _, is_own)| *is_own) {
-            let joined = File::open(format!("/proc/{pid}/ns/{name}"))
-                .and_then(|namespace| Ok(setns(namespace, kind)?));
+            let joined = File::open(format!("/proc/{pid}/ns/{name}")).and_then(|namespace| Ok(setns(namespace, kind)?));
             joined.map_err(with_context("the instance's sandbox"))?;
         }
         Ok(())

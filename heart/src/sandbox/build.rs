@@ -36,15 +36,8 @@ const DEVICE_LINKS: [(&str, &str); 5] = [
 ];
 
 /// Directories of the sandbox itself, with their modes.
-const DIRECTORIES: [(&str, u32); 7] = [
-    ("dev", 0o755),
-    ("proc", 0o555),
-    ("sys", 0o555),
-    ("run", 0o755),
-    ("var", 0o755),
-    ("home", 0o755),
-    ("tmp", 0o1777),
-];
+const DIRECTORIES: [(&str, u32); 7] =
+    [("dev", 0o755), ("proc", 0o555), ("sys", 0o555), ("run", 0o755), ("var", 0o755), ("home", 0o755), ("tmp", 0o1777)];
 
 impl Sandbox {
     /// Makes the sandbox the root of the calling process, which has its own mount namespace.
@@ -62,8 +55,7 @@ impl Sandbox {
         for one in self.mounts.iter().filter(|one| !one.is_writable) {
             add_mount(one, &new_root)?;
         }
-        self.mount_apt_layer(&new_root)
-            .map_err(with_context("its Debian packages"))?;
+        self.mount_apt_layer(&new_root).map_err(with_context("its Debian packages"))?;
         self.hide(&new_root)?;
         self.make_etc(&new_root).map_err(with_context(SETTINGS))?;
         self.mount_kernel_fs(&new_root)?;
@@ -72,8 +64,7 @@ impl Sandbox {
         make_devices(&new_root.join("dev"))?;
         for one in self.mounts.iter().filter(|one| one.is_writable) {
             if is_device(one) {
-                make_mount_point(one, &new_root)
-                    .map_err(with_context(&one.inside.to_string_lossy()))?;
+                make_mount_point(one, &new_root).map_err(with_context(&one.inside.to_string_lossy()))?;
             }
             mount_writable(one, &new_root).map_err(with_context(&one.inside.to_string_lossy()))?;
         }
@@ -90,10 +81,7 @@ impl Sandbox {
         for path in &self.hidden {
             hide(&under_root(new_root, path))?;
             if let Ok(relative) = path.strip_prefix(SETTINGS) {
-                hide(&under_root(
-                    new_root,
-                    &Path::new(NODE_SETTINGS).join(relative),
-                ))?;
+                hide(&under_root(new_root, &Path::new(NODE_SETTINGS).join(relative)))?;
             }
         }
         Ok(())
@@ -117,11 +105,7 @@ impl Sandbox {
     /// Creates `/etc` with links to the node's files, except those that name users. Mounts would not last: these files
     /// are often replaced, and a mount disappears with the file below it.
     fn make_etc(&self, new_root: &Path) -> io::Result<()> {
-        if self
-            .mounts
-            .iter()
-            .any(|one| one.inside == Path::new(SETTINGS))
-        {
+        if self.mounts.iter().any(|one| one.inside == Path::new(SETTINGS)) {
             // The administrator mounts the node's own `/etc`, which must not be changed.
             return Ok(());
         }
@@ -129,10 +113,7 @@ impl Sandbox {
         let group = self.user.unwrap_or_else(|| getegid().as_raw());
         let home = self.home.display();
         let files = [
-            (
-                "passwd",
-                format!("{USER}:x:{user}:{group}:{USER}:{home}:/bin/sh\n"),
-            ),
+            ("passwd", format!("{USER}:x:{user}:{group}:{USER}:{home}:/bin/sh\n")),
             ("group", format!("{USER}:x:{group}:\n")),
         ];
         let etc = new_root.join("etc");
@@ -172,9 +153,7 @@ impl Sandbox {
         }
         let groups = system.join("fs/cgroup");
         match &self.group {
-            Some(group) if groups.is_dir() => {
-                group.show(&groups).map_err(with_context("control groups"))
-            }
+            Some(group) if groups.is_dir() => group.show(&groups).map_err(with_context("control groups")),
             _ => Ok(()),
         }
     }
@@ -185,15 +164,10 @@ impl Sandbox {
             Files::Own(directory) => bind(directory, &home),
             Files::Layered { tree, layer } => {
                 let (tree, layer) = (tree.display(), layer.display());
-                let mut options = format!(
-                    "lowerdir={tree},upperdir={layer}/{LAYER_FILES},workdir={layer}/{LAYER_WORK},index=off"
-                );
+                let mut options =
+                    format!("lowerdir={tree},upperdir={layer}/{LAYER_FILES},workdir={layer}/{LAYER_WORK},index=off");
                 // Without this option, directories of the package cannot be renamed.
-                options.push_str(if self.user.is_some() {
-                    ",redirect_dir=on"
-                } else {
-                    ",userxattr"
-                });
+                options.push_str(if self.user.is_some() { ",redirect_dir=on" } else { ",userxattr" });
                 let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
                 attach(None, &home, Some("overlay"), flags, Some(&options))
             }
@@ -272,14 +246,8 @@ pub(super) fn open_or_create(root: &File, inside: &Path) -> io::Result<OwnedFd> 
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         openat2(root, inside, flags, Mode::empty(), ResolveFlags::IN_ROOT)
     };
-    if let (Err(Errno::NOENT), Some(parent), Some(name)) =
-        (open(), inside.parent(), inside.file_name())
-    {
-        mkdirat(
-            open_or_create(root, parent)?,
-            name,
-            Mode::from_raw_mode(0o755),
-        )?;
+    if let (Err(Errno::NOENT), Some(parent), Some(name)) = (open(), inside.parent(), inside.file_name()) {
+        mkdirat(open_or_create(root, parent)?, name, Mode::from_raw_mode(0o755))?;
     }
     Ok(open()?)
 }
@@ -310,14 +278,7 @@ pub(super) fn make_devices(mount_point: &Path) -> io::Result<()> {
     mount_tmpfs(&mount_point.join("shm"), "mode=1777")?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
     let options = Some("newinstance,ptmxmode=0666,mode=0620");
-    attach(
-        None,
-        &mount_point.join("pts"),
-        Some("devpts"),
-        flags,
-        options,
-    )
-    .map_err(with_context("/dev/pts"))
+    attach(None, &mount_point.join("pts"), Some("devpts"), flags, options).map_err(with_context("/dev/pts"))
 }
 
 /// Makes the sandbox the root, and unmounts the old one.
@@ -331,19 +292,12 @@ pub(super) fn switch_root(new_root: &Path) -> nix::Result<()> {
 
 fn mount_tmpfs(target: &Path, options: &str) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    attach(None, target, Some("tmpfs"), flags, Some(options))
-        .map_err(with_context(&target.to_string_lossy()))
+    attach(None, target, Some("tmpfs"), flags, Some(options)).map_err(with_context(&target.to_string_lossy()))
 }
 
 /// Includes everything that is mounted below.
 pub(super) fn bind(outside: &Path, inside: &Path) -> nix::Result<()> {
-    attach(
-        Some(outside),
-        inside,
-        None,
-        MsFlags::MS_BIND | MsFlags::MS_REC,
-        None,
-    )
+    attach(Some(outside), inside, None, MsFlags::MS_BIND | MsFlags::MS_REC, None)
 }
 
 pub(super) fn attach(

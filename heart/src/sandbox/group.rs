@@ -66,10 +66,7 @@ impl Groups {
     pub(crate) fn prepare(heart: &Path) -> Result<Self, String> {
         let heart = fs::metadata(heart).map_err(|error| error.to_string())?;
         let name = format!("{}-{}", heart.dev(), heart.ino());
-        Ok(Self {
-            serving: Priority::Serving.prepare(&name)?,
-            background: Priority::Background.prepare(&name)?,
-        })
+        Ok(Self { serving: Priority::Serving.prepare(&name)?, background: Priority::Background.prepare(&name)? })
     }
 
     /// The version of control groups.
@@ -85,10 +82,7 @@ impl Groups {
             Some(enabled) => enabled.iter().any(|one| one == controller),
             None => self.serving.contains_key(controller),
         };
-        CONTROLLERS
-            .into_iter()
-            .filter(|one| !is_available(one))
-            .collect()
+        CONTROLLERS.into_iter().filter(|one| !is_available(one)).collect()
     }
 
     /// The group of a run.
@@ -97,9 +91,7 @@ impl Groups {
             Priority::Serving => self.serving.iter(),
             Priority::Background => self.background.iter(),
         };
-        Group {
-            places: paths.map(|(one, at)| (one.clone(), at.join(run))).collect(),
-        }
+        Group { places: paths.map(|(one, at)| (one.clone(), at.join(run))).collect() }
     }
 
     /// Removes empty groups whose shims were killed.
@@ -174,19 +166,11 @@ impl Group {
 
     /// Mounts the group at `at`, where its processes look for it. They see it as the root group.
     pub(crate) fn show(&self, at: &Path) -> io::Result<()> {
-        let bind = |path: &PathBuf, at: &Path| {
-            mount(Some(path), at, None::<&str>, MsFlags::MS_BIND, None::<&str>)
-        };
+        let bind = |path: &PathBuf, at: &Path| mount(Some(path), at, None::<&str>, MsFlags::MS_BIND, None::<&str>);
         if let Some(path) = self.places.get("") {
             return Ok(bind(path, at)?);
         }
-        mount(
-            Some("tmpfs"),
-            at,
-            Some("tmpfs"),
-            MsFlags::empty(),
-            Some("mode=755,size=64k"),
-        )?;
+        mount(Some("tmpfs"), at, Some("tmpfs"), MsFlags::empty(), Some("mode=755,size=64k"))?;
         for (controller, path) in &self.places {
             let at = at.join(controller);
             fs::create_dir(&at)?;
@@ -202,15 +186,14 @@ impl Group {
 
     /// The processor time that its processes have used, in microseconds.
     pub(crate) fn processor_time(&self) -> Option<u64> {
-        self.path(ACCOUNTING)
-            .and_then(|path| match version(&self.places) {
-                2 => {
-                    let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
-                    Some(field(&text, "usage_usec"))
-                }
-                // In nanoseconds.
-                _ => Some(number(&path.join("cpuacct.usage"))? / 1000),
-            })
+        self.path(ACCOUNTING).and_then(|path| match version(&self.places) {
+            2 => {
+                let text = fs::read_to_string(path.join("cpu.stat")).ok()?;
+                Some(field(&text, "usage_usec"))
+            }
+            // In nanoseconds.
+            _ => Some(number(&path.join("cpuacct.usage"))? / 1000),
+        })
     }
 
     /// How often limits stopped the group's processes since it was created.
@@ -231,17 +214,10 @@ impl Group {
                 let peak = bytes("max_usage_in_bytes").zip(bytes("limit_in_bytes"));
                 peak.is_some_and(|(peak, limit)| peak.saturating_add(ALLOCATION_MAX) >= limit)
             };
-            (
-                field(&read("memory", "memory.oom_control"), "oom_kill"),
-                was_full("memory") || was_full("memory.memsw"),
-            )
+            (field(&read("memory", "memory.oom_control"), "oom_kill"), was_full("memory") || was_full("memory.memsw"))
         };
         let memory = if has_reached_limit { killed } else { 0 };
-        LimitEvents {
-            memory,
-            machine_memory: killed - memory,
-            pids: field(&read("pids", "pids.events"), "max"),
-        }
+        LimitEvents { memory, machine_memory: killed - memory, pids: field(&read("pids", "pids.events"), "max") }
     }
 
     /// Removes the group after its processes have ended, which the kernel may notice a moment later.
@@ -251,10 +227,7 @@ impl Group {
             loop {
                 match fs::remove_dir(path) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-                    Err(error)
-                        if error.kind() == io::ErrorKind::ResourceBusy
-                            && Instant::now() < deadline =>
-                    {
+                    Err(error) if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline => {
                         crate::machine::processes::sleep();
                     }
                     removed => {
@@ -314,28 +287,13 @@ mod tests {
 
     #[test]
     fn limits_are_written_in_the_format_of_each_cgroup_version() {
-        let limits = Limits {
-            memory: Some(1 << 20),
-            cpu_milli: Some(1500),
-            pids: Some(7),
-            disk: Some(1),
-        };
+        let limits = Limits { memory: Some(1 << 20), cpu_milli: Some(1500), pids: Some(7), disk: Some(1) };
         let settings_for = |version| {
             let settings = settings(version, &limits).into_iter();
-            settings
-                .map(|(_, name, value)| format!("{name}={value}"))
-                .collect::<Vec<_>>()
+            settings.map(|(_, name, value)| format!("{name}={value}")).collect::<Vec<_>>()
         };
 
-        assert_eq!(
-            settings_for(2),
-            [
-                "memory.max=1048576",
-                "memory.swap.max=0",
-                "cpu.max=150000 100000",
-                "pids.max=7"
-            ]
-        );
+        assert_eq!(settings_for(2), ["memory.max=1048576", "memory.swap.max=0", "cpu.max=150000 100000", "pids.max=7"]);
         assert_eq!(
             settings_for(1),
             [

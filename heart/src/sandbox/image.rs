@@ -14,9 +14,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat, openat2, unlinkat}
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use super::build::{
-    bind, make_devices, mount_writable, open_or_create, show_processes, switch_root, under_root,
-};
+use super::build::{bind, make_devices, mount_writable, open_or_create, show_processes, switch_root, under_root};
 use super::{Sandbox, open_below, read_only, with_context};
 
 /// The directory in which the volumes of single files are mounted.
@@ -64,17 +62,9 @@ impl VolumeMount {
     /// The mount of a volume in `store`. A database is linked, because SQLite puts its journals next to the real file.
     pub(crate) fn new(store: &Path, volume: &Volume) -> Self {
         let path = PathBuf::from(&volume.path);
-        let (inside, link) = if volume.is_file {
-            (Path::new(FILE_VOLUMES).join(&volume.name), Some(path))
-        } else {
-            (path, None)
-        };
-        Self {
-            store: store.to_owned(),
-            name: volume.name.clone(),
-            inside,
-            link,
-        }
+        let (inside, link) =
+            if volume.is_file { (Path::new(FILE_VOLUMES).join(&volume.name), Some(path)) } else { (path, None) };
+        Self { store: store.to_owned(), name: volume.name.clone(), inside, link }
     }
 }
 
@@ -89,12 +79,7 @@ pub struct FileMount {
 
 impl Sandbox {
     /// Makes the image the root of the calling process.
-    pub(super) fn build_image(
-        &self,
-        image: &ImageRoot,
-        site: &Path,
-        users: Option<&File>,
-    ) -> io::Result<()> {
+    pub(super) fn build_image(&self, image: &ImageRoot, site: &Path, users: Option<&File>) -> io::Result<()> {
         unshare(CloneFlags::CLONE_NEWUTS)?;
         nix::unistd::sethostname(&image.hostname).map_err(with_context("its hostname"))?;
         self.mount_package(site)?;
@@ -102,25 +87,21 @@ impl Sandbox {
         for name in ["proc", "sys", "dev"] {
             // Nothing runs in these files yet, so they are still directories when they are used by name.
             open_or_create(&root, Path::new(name))?;
-            open_below(&root, Path::new(name), OFlags::PATH | OFlags::DIRECTORY)
-                .map_err(with_context(name))?;
+            open_below(&root, Path::new(name), OFlags::PATH | OFlags::DIRECTORY).map_err(with_context(name))?;
         }
         if let Some((changes, users)) = image.system_changes.as_ref().zip(users) {
-            self.mount_system(site, changes, users)
-                .map_err(with_context("the writable system"))?;
+            self.mount_system(site, changes, users).map_err(with_context("the writable system"))?;
             self.hide(site)?;
         }
         for volume in &image.volumes {
-            self.link_file(volume, &root)
-                .map_err(with_context(&format!("the volume {}", volume.name)))?;
+            self.link_file(volume, &root).map_err(with_context(&format!("the volume {}", volume.name)))?;
         }
         self.mount_volumes_and_files(image, &root)?;
         for one in &self.mounts {
             remove_link(&root, &one.inside);
             mount_writable(one, site).map_err(with_context(&one.inside.to_string_lossy()))?;
         }
-        self.make_directory(&root, &image.directory)
-            .map_err(with_context("its working directory"))?;
+        self.make_directory(&root, &image.directory).map_err(with_context("its working directory"))?;
         for path in &image.read_only {
             open_path(&root, path)
                 .and_then(|mount| read_only::apply_to_one(&mount))
@@ -138,8 +119,8 @@ impl Sandbox {
     fn mount_volumes_and_files(&self, image: &ImageRoot, root: &File) -> io::Result<()> {
         let volumes = image.volumes.iter().map(|volume| {
             let flags = OFlags::PATH | OFlags::DIRECTORY;
-            let source = File::open(&volume.store)
-                .and_then(|store| Ok(open_below(&store, Path::new(&volume.name), flags)?));
+            let source =
+                File::open(&volume.store).and_then(|store| Ok(open_below(&store, Path::new(&volume.name), flags)?));
             (&volume.inside, source)
         });
         let files = image.files.iter().map(|file| match &file.outside {

@@ -35,10 +35,7 @@ impl KeptMounts {
                 let target = File::from(openat2(&home, path, flags, Mode::empty(), resolve)?);
                 Ok(bind(&descriptor_path(&source), &descriptor_path(&target))?)
             };
-            mount().map_err(with_context(&format!(
-                "the kept directory {}",
-                path.display()
-            )))?;
+            mount().map_err(with_context(&format!("the kept directory {}", path.display())))?;
         }
         Ok(())
     }

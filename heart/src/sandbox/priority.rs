@@ -48,10 +48,7 @@ impl Priority {
         let relative = Path::new(self.directory()).join(heart);
         let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         let paths = match v1_paths(&memberships, Path::new(ROOT)) {
-            Some(paths) => paths
-                .into_iter()
-                .map(|(one, at)| (one, at.join(&relative)))
-                .collect(),
+            Some(paths) => paths.into_iter().map(|(one, at)| (one, at.join(&relative))).collect(),
             None => BTreeMap::from([(String::new(), create_v2(&relative)?)]),
         };
         for path in paths.values() {
@@ -102,23 +99,17 @@ fn enable_controllers(path: &Path) -> Result<(), String> {
             continue;
         };
         // The kernel lacks it, or refuses `cpu` while real-time processes are in groups.
-        let is_missing = matches!(
-            error.kind(),
-            io::ErrorKind::NotFound | io::ErrorKind::InvalidInput
-        );
+        let is_missing = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidInput);
         if !is_missing || !control.exists() {
             let control = control.display();
-            return Err(format!(
-                "could not enable the controller {controller} in {control}: {error}"
-            ));
+            return Err(format!("could not enable the controller {controller} in {control}: {error}"));
         }
     }
     Ok(())
 }
 
 fn create(path: &Path) -> Result<(), String> {
-    fs::create_dir_all(path)
-        .map_err(|error| format!("could not create {}: {error}", path.display()))
+    fs::create_dir_all(path).map_err(|error| format!("could not create {}: {error}", path.display()))
 }
 
 #[cfg(test)]

@@ -3,10 +3,7 @@
 //!
 //! Measurements are still needed: they tell why an instance must end, and the owner of a file can move it out of its
 //! project.
-#![expect(
-    unsafe_code,
-    reason = "no library supports project quotas, which need structures of the kernel"
-)]
+#![expect(unsafe_code, reason = "no library supports project quotas, which need structures of the kernel")]
 
 use std::fs::{self, File};
 use std::io;
@@ -73,11 +70,7 @@ fn has_option(mounts: &str, device: &str) -> bool {
 
 /// Applies one limit to everything in these directories together, including new files. Without a limit, it removes the
 /// old one. The first directory keeps the project that it has, whichever version of `pm` chose it.
-pub(crate) fn apply_limit(
-    heart: &Path,
-    directories: &[PathBuf],
-    limit: Option<u64>,
-) -> io::Result<()> {
+pub(crate) fn apply_limit(heart: &Path, directories: &[PathBuf], limit: Option<u64>) -> io::Result<()> {
     let Some(first) = directories.first() else {
         return Ok(());
     };
@@ -106,8 +99,7 @@ pub(crate) fn apply_limit(
     let mut quota = no_quota();
     quota.dqb_bhardlimit = blocks;
     quota.dqb_valid = libc::QIF_BLIMITS;
-    quotactl(&first, libc::Q_SETQUOTA, project, &mut quota)
-        .map_err(with_context("the quota of its files"))
+    quotactl(&first, libc::Q_SETQUOTA, project, &mut quota).map_err(with_context("the quota of its files"))
 }
 
 fn attributes_of(directory: &File) -> io::Result<Attributes> {
@@ -120,18 +112,12 @@ fn attributes_of(directory: &File) -> io::Result<Attributes> {
 /// Projects with files are skipped, because earlier versions derived numbers from inodes. So the counter need not be
 /// flushed either.
 fn new_project(heart: &Path, directory: &File) -> io::Result<u32> {
-    let counter = host::write_in_place()
-        .read(true)
-        .open(heart.join(COUNTER))?;
+    let counter = host::write_in_place().read(true).open(heart.join(COUNTER))?;
     // Shims start at the same time.
     flock(&counter, FlockOperation::LockExclusive)?;
     let mut last = [0; 4];
     let is_known = counter.read_at(&mut last, 0)? == last.len();
-    let mut project = if is_known {
-        u32::from_le_bytes(last)
-    } else {
-        0
-    };
+    let mut project = if is_known { u32::from_le_bytes(last) } else { 0 };
     loop {
         // The largest number is not a valid project.
         project = (project.saturating_add(1) % u32::MAX) | PROJECTS;
@@ -153,12 +139,7 @@ const fn no_quota() -> libc::dqblk {
 }
 
 /// Reads (`Q_GETQUOTA`) or sets (`Q_SETQUOTA`) the quota of a project on the file system of `directory`.
-fn quotactl(
-    directory: &File,
-    command: libc::c_int,
-    project: u32,
-    quota: &mut libc::dqblk,
-) -> io::Result<()> {
+fn quotactl(directory: &File, command: libc::c_int, project: u32, quota: &mut libc::dqblk) -> io::Result<()> {
     // SAFETY: both commands use exactly this structure, which outlives the call.
     let result = unsafe {
         libc::syscall(

@@ -41,28 +41,15 @@ pub(super) fn apply_to_one(mount: &File) -> io::Result<()> {
 pub(super) fn mount_mapped(source: &Path, target: &Path, users: &File) -> io::Result<()> {
     let (source, target) = (text(source)?, text(target)?);
     // SAFETY: the kernel reads a string that ends with a zero byte.
-    let tree = Errno::result(unsafe {
-        libc::syscall(
-            libc::SYS_open_tree,
-            libc::AT_FDCWD,
-            source.as_ptr(),
-            CLONE_TREE,
-        )
-    })?;
+    let tree =
+        Errno::result(unsafe { libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, source.as_ptr(), CLONE_TREE) })?;
     let tree = RawFd::try_from(tree).map_err(io::Error::other)?;
     // SAFETY: the call has returned a new descriptor, which nothing else owns.
     let _closed = unsafe { OwnedFd::from_raw_fd(tree) };
     set(tree, c"", libc::AT_EMPTY_PATH, Some(users))?;
     // SAFETY: the kernel reads two strings that end with a zero byte.
     Errno::result(unsafe {
-        libc::syscall(
-            libc::SYS_move_mount,
-            tree,
-            c"".as_ptr(),
-            libc::AT_FDCWD,
-            target.as_ptr(),
-            FROM_DESCRIPTOR,
-        )
+        libc::syscall(libc::SYS_move_mount, tree, c"".as_ptr(), libc::AT_FDCWD, target.as_ptr(), FROM_DESCRIPTOR)
     })?;
     Ok(())
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
-    SeccompRule, apply_filter,
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
+    apply_filter,
 };
 
 /// The number of the newest call that is allowed: `removexattrat` of Linux 6.13. It is the same on all processors.
@@ -97,27 +97,16 @@ impl CallFilter {
     fn refused(self) -> Result<Rules, seccompiler::BackendError> {
         let first_argument = |comparison, value: libc::c_int| {
             let value = value.unsigned_abs().into();
-            SeccompRule::new(vec![SeccompCondition::new(
-                0,
-                SeccompCmpArgLen::Dword,
-                comparison,
-                value,
-            )?])
+            SeccompRule::new(vec![SeccompCondition::new(0, SeccompCmpArgLen::Dword, comparison, value)?])
         };
         let mut rules = without_conditions(REFUSED);
         let families = REFUSED_FAMILIES.map(|family| first_argument(SeccompCmpOp::Eq, family));
-        rules.insert(
-            libc::SYS_socket,
-            families.into_iter().collect::<Result<_, _>>()?,
-        );
+        rules.insert(libc::SYS_socket, families.into_iter().collect::<Result<_, _>>()?);
         if self == Self::Application {
             rules.extend(without_conditions(FOR_CONTAINERS));
             // The other namespaces need a capability, which only a new user namespace would give.
             let has_flag = SeccompCmpOp::MaskedEq(libc::CLONE_NEWUSER.unsigned_abs().into());
-            rules.insert(
-                libc::SYS_clone,
-                vec![first_argument(has_flag, libc::CLONE_NEWUSER)?],
-            );
+            rules.insert(libc::SYS_clone, vec![first_argument(has_flag, libc::CLONE_NEWUSER)?]);
         }
         Ok(rules)
     }

@@ -24,15 +24,9 @@ fn sandbox(dir: &Path, package: &[&str], changed: &[&str]) -> Sandbox {
         kept: None,
         heart: dir.to_owned(),
         home: "/app".into(),
-        files: Files::Layered {
-            tree: "trees/7".into(),
-            layer: "layer".into(),
-        },
+        files: Files::Layered { tree: "trees/7".into(), layer: "layer".into() },
         user: None,
-        mounts: vec![
-            Mount::at_same_path("/usr"),
-            Mount::read(dir.join("bin"), COMMANDS),
-        ],
+        mounts: vec![Mount::at_same_path("/usr"), Mount::read(dir.join("bin"), COMMANDS)],
         hidden: Vec::new(),
         limits: Limits::default(),
         group: None,
@@ -52,10 +46,7 @@ fn sandbox_paths_resolve_to_host_paths() {
         ("/app/both", directory.path().join("layer/files/both")),
         ("/app/link", directory.path().join("trees/7/app.py")),
         ("/app/env", sandbox.host_path(Path::new("/usr/bin/env"))),
-        (
-            "/run/paasmaker/bin/python",
-            directory.path().join("bin/python"),
-        ),
+        ("/run/paasmaker/bin/python", directory.path().join("bin/python")),
         ("/home/other", "/home/other".into()),
     ] {
         assert_eq!(sandbox.host_path(Path::new(inside)), outside, "{inside}");

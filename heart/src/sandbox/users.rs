@@ -42,10 +42,7 @@ const CAPABILITIES: CapabilitySet = CapabilitySet::CHOWN
 /// The IDs on the node of an application whose ordinary user is `root`.
 pub(crate) fn owners(application: ApplicationId, root: u32) -> Owners {
     let number = u32::try_from(application.0 % RANGES).unwrap_or_default();
-    Owners {
-        root,
-        offset: FIRST_OFFSET + number * RANGE,
-    }
+    Owners { root, offset: FIRST_OFFSET + number * RANGE }
 }
 
 /// The users of a sandbox.
@@ -66,10 +63,7 @@ pub struct UserRange {
 impl UserRange {
     /// The range of an application, for a program that starts as root.
     pub(crate) fn of(application: ApplicationId, user: Option<u32>) -> Self {
-        Self {
-            on_node: user.map(|root| (root, owners(application, root).offset)),
-            ..Self::default()
-        }
+        Self { on_node: user.map(|root| (root, owners(application, root).offset)), ..Self::default() }
     }
 
     /// The IDs on the node.
@@ -109,14 +103,7 @@ impl UserRange {
         }
         if namespace.is_some() {
             let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.group));
-            setgroups(
-                &self
-                    .groups
-                    .iter()
-                    .copied()
-                    .map(Gid::from_raw)
-                    .collect::<Vec<_>>(),
-            )?;
+            setgroups(&self.groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;
             setresgid(group, group, group)?;
             setresuid(user, user, user)?;
         }

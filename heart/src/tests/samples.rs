@@ -8,8 +8,8 @@ use common::application::{HealthSpec, Limits, Program, RuntimeSpec, ShellScript,
 use common::assignment::{AssignedBuild, AssignedInstance, Assignment, PackageReference, Subject};
 use common::digest::Digest;
 use common::id::{
-    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, NodeId,
-    PluginName, VersionId, VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, NodeId, PluginName, VersionId,
+    VersionNumber, WorkspaceStub,
 };
 use common::instance::InstanceGoal;
 use common::time::Span;
@@ -60,9 +60,7 @@ pub(crate) fn instance(id: u64) -> AssignedInstance {
         runtime: RuntimeSpec {
             plugin: PluginName::parse("paasmaker.runtime.shell").unwrap(),
             version: "1".to_owned(),
-            program: Program::Command {
-                launch_command: "serve %(port)d".to_owned(),
-            },
+            program: Program::Command { launch_command: "serve %(port)d".to_owned() },
             tools: Vec::new(),
         },
         startup: Vec::new(),
@@ -112,9 +110,7 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
         subject: subject(),
         source: package("source"),
         runtime: None,
-        scripts: vec![ShellScript {
-            commands: vec!["true".to_owned()],
-        }],
+        scripts: vec![ShellScript { commands: vec!["true".to_owned()] }],
         env: BTreeMap::new(),
         secrets: std::collections::BTreeSet::new(),
         services: BTreeMap::new(),
@@ -132,10 +128,7 @@ pub(crate) fn build(job: u64) -> AssignedBuild {
 
 /// A reference to a package with this content.
 pub(crate) fn package(content: &str) -> PackageReference {
-    PackageReference {
-        digest: Digest::of(content.as_bytes()),
-        size: content.len() as u64,
-    }
+    PackageReference { digest: Digest::of(content.as_bytes()), size: content.len() as u64 }
 }
 
 fn subject() -> Subject {
@@ -167,11 +160,7 @@ pub(crate) fn laid_out(assigned: &AssignedInstance) -> LocalInstance {
 
 /// A process of this boot.
 pub(crate) fn process(pid: u32) -> ProcessRecord {
-    let identity = |pid| ProcessIdentity {
-        pid,
-        start_time_ticks: 1,
-        boot_id: "boot".to_owned(),
-    };
+    let identity = |pid| ProcessIdentity { pid, start_time_ticks: 1, boot_id: "boot".to_owned() };
     let text = serde_json::json!({"shim": identity(pid), "application": identity(pid + 1)});
     serde_json::from_value(text).unwrap()
 }

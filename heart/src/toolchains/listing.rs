@@ -19,29 +19,15 @@ pub(crate) async fn list_versions(
 ) -> Vec<Vec<u32>> {
     let _fetching = heart.fetched_toolchains.lock().await;
     let directory = heart.directories.build(NO_JOB);
-    let script = OriginScript {
-        heart,
-        tool,
-        subject: None,
-        runtime,
-        directory: &directory,
-    };
+    let script = OriginScript { heart, tool, subject: None, runtime, directory: &directory };
     let listing = async {
         let _toolchains = heart.hold_toolchains(runtime, &heart.shutdown).await?;
         let commands = script.commands(None);
-        script
-            .scripts(&commands, None)
-            .await?
-            .run(&heart.runs, &heart.shutdown)
-            .await?;
+        script.scripts(&commands, None).await?.run(&heart.runs, &heart.shutdown).await?;
         script.listed_versions()
     };
     let versions = listing.await.unwrap_or_else(|failure| {
-        tracing::info!(
-            tool = tool.name,
-            reason = failure.message,
-            "could not list the versions of a tool"
-        );
+        tracing::info!(tool = tool.name, reason = failure.message, "could not list the versions of a tool");
         Vec::new()
     });
     let root = directory.root().to_owned();

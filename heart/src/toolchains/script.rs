@@ -67,26 +67,19 @@ impl OriginScript<'_> {
         let source = match self.tool.origin {
             Origin::CondaForge => include_str!("sources/conda.sh"),
             Origin::Npm => include_str!("sources/npm.sh"),
-            Origin::Debian if self.tool.name == BUILDKIT.name => concat!(
-                include_str!("sources/apt.sh"),
-                include_str!("sources/buildkit.sh")
-            ),
-            Origin::Debian if self.tool.runtime.is_some() => concat!(
-                include_str!("sources/apt.sh"),
-                include_str!("sources/php.sh")
-            ),
-            Origin::Debian => concat!(
-                include_str!("sources/apt.sh"),
-                include_str!("sources/debian.sh")
-            ),
+            Origin::Debian if self.tool.name == BUILDKIT.name => {
+                concat!(include_str!("sources/apt.sh"), include_str!("sources/buildkit.sh"))
+            }
+            Origin::Debian if self.tool.runtime.is_some() => {
+                concat!(include_str!("sources/apt.sh"), include_str!("sources/php.sh"))
+            }
+            Origin::Debian => concat!(include_str!("sources/apt.sh"), include_str!("sources/debian.sh")),
         };
         let call = match version {
             Some(_) => "install_version \"$@\"\nchmod -R a+rX,go-w \"$PREFIX\"".to_owned(),
             None => format!("list_versions \"$@\" > {HOME}/{VERSIONS}"),
         };
-        ShellScript {
-            commands: vec![source.to_owned(), call],
-        }
+        ShellScript { commands: vec![source.to_owned(), call] }
     }
 
     /// The sandbox and the environment for these commands, with empty directories.
@@ -106,9 +99,7 @@ impl OriginScript<'_> {
             set_owner(&prefix, user)?;
             planner.make_writable(&work, user)
         });
-        created
-            .await
-            .map_err(|error| failure_of(FailureCode::Disk, &error))?;
+        created.await.map_err(|error| failure_of(FailureCode::Disk, &error))?;
 
         let mut environment = self.environment(&ProcessPaths::of(Some(home), &files))?;
         let mut mounts = heart.toolchain_mounts(self.runtime);
@@ -116,10 +107,7 @@ impl OriginScript<'_> {
         if let Some(version) = version {
             let inside = directory(self.tool.name, version);
             mounts.push(Mount::write(self.prefix(), &inside));
-            environment.extend([
-                ("PREFIX".to_owned(), inside),
-                ("VERSION".to_owned(), version.to_owned()),
-            ]);
+            environment.extend([("PREFIX".to_owned(), inside), ("VERSION".to_owned(), version.to_owned())]);
         }
         let sandbox = heart.planner.plan(SandboxInputs {
             application: NO_APPLICATION,
@@ -133,19 +121,12 @@ impl OriginScript<'_> {
             mounts,
         })?;
         // URLs may contain passwords.
-        let urls = environment
-            .iter()
-            .filter(|(_, value)| value.contains("://") && value.contains('@'));
+        let urls = environment.iter().filter(|(_, value)| value.contains("://") && value.contains('@'));
         let urls = urls.filter(|(name, _)| *name != "INSTALLER");
         let secret_names: BTreeSet<String> = urls.map(|(name, _)| name.clone()).collect();
         Ok(Scripts {
             scripts: std::slice::from_ref(commands),
-            arguments: self
-                .tool
-                .packages
-                .iter()
-                .map(|name| (*name).to_owned())
-                .collect(),
+            arguments: self.tool.packages.iter().map(|name| (*name).to_owned()).collect(),
             instance: InstanceId(0),
             run_directory: self.directory.run(),
             directory: home.into(),
@@ -161,44 +142,28 @@ impl OriginScript<'_> {
     }
 
     fn environment(&self, paths: &ProcessPaths) -> Result<BTreeMap<String, String>, Failure> {
-        let mut environment = self
-            .subject
-            .map(|subject| for_own_script(subject, ""))
-            .unwrap_or_default();
+        let mut environment = self.subject.map(|subject| for_own_script(subject, "")).unwrap_or_default();
         environment.extend(machine(paths));
-        environment.extend(
-            AGENT_VARIABLES
-                .iter()
-                .filter_map(|name| Some(((*name).to_owned(), env::var(name).ok()?))),
-        );
+        environment.extend(AGENT_VARIABLES.iter().filter_map(|name| Some(((*name).to_owned(), env::var(name).ok()?))));
         if let Some(runtime) = self.runtime {
             runtimes::add_toolchains(runtime, &mut environment, true)?;
         }
         let path = environment.entry("PATH".to_owned()).or_default();
-        path.extend(
-            runtimes::package_manager_directories()
-                .map(|directory| format!(":{}", directory.display())),
-        );
+        path.extend(runtimes::package_manager_directories().map(|directory| format!(":{}", directory.display())));
         let installer = match self.tool.origin {
             Origin::CondaForge => Some(include_str!("sources/conda.py")),
             Origin::Debian => Some(include_str!("sources/debian.py")),
             Origin::Npm => None,
         };
         if self.tool.origin == Origin::Debian {
-            environment.insert(
-                "DEBIAN_KEYS".to_owned(),
-                include_str!("sources/debian-keys.txt").to_owned(),
-            );
+            environment.insert("DEBIAN_KEYS".to_owned(), include_str!("sources/debian-keys.txt").to_owned());
         }
         if let Some(installer) = installer {
             let python = runtimes::newest_program(PYTHON).unwrap_or_else(|| "python3".into());
             environment.extend([
                 ("PYTHON".to_owned(), python.to_string_lossy().into_owned()),
                 ("INSTALLER".to_owned(), installer.to_owned()),
-                (
-                    "CHANNEL".to_owned(),
-                    self.heart.toolchain_channel.clone().into(),
-                ),
+                ("CHANNEL".to_owned(), self.heart.toolchain_channel.clone().into()),
             ]);
         }
         Ok(environment)
@@ -223,10 +188,6 @@ impl OriginScript<'_> {
 
 fn read_without_links(path: &Path) -> io::Result<String> {
     use rustix::fs::{Mode, OFlags, open};
-    let file = open(
-        path,
-        OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-        Mode::empty(),
-    )?;
+    let file = open(path, OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
     io::read_to_string(fs::File::from(file))
 }

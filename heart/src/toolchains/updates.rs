@@ -20,10 +20,7 @@ const INTERVAL: Interval = Interval::new("tool_updates", Duration::from_hours(24
 const FIRST_DELAY: Duration = Duration::from_mins(15);
 
 /// Publishes the newer releases until the heart shuts down.
-pub(crate) fn watch_updates(
-    executor: &Executor,
-    assignments: Assignments,
-) -> watch::Receiver<Vec<NewerTool>> {
+pub(crate) fn watch_updates(executor: &Executor, assignments: Assignments) -> watch::Receiver<Vec<NewerTool>> {
     let (sender, receiver) = watch::channel(Vec::new());
     if executor.toolchain_channel == ToolchainChannel::Off {
         return receiver;
@@ -33,16 +30,9 @@ pub(crate) fn watch_updates(
         let first = Instant::now() + FIRST_DELAY.min(INTERVAL.get());
         let mut ticker = tokio::time::interval_at(first, INTERVAL.get());
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while heart
-            .shutdown
-            .run_until_cancelled(ticker.tick())
-            .await
-            .is_some()
-        {
+        while heart.shutdown.run_until_cancelled(ticker.tick()).await.is_some() {
             let assignment = assignments.borrow().clone();
-            let instances = assignment
-                .as_ref()
-                .map_or(&[][..], |assignment| &assignment.instances);
+            let instances = assignment.as_ref().map_or(&[][..], |assignment| &assignment.instances);
             let known = sender.borrow().clone();
             sender.send_replace(find_newer(&heart, instances, &known).await);
         }
@@ -50,16 +40,11 @@ pub(crate) fn watch_updates(
     receiver
 }
 
-async fn find_newer(
-    heart: &Executor,
-    instances: &[AssignedInstance],
-    known: &[NewerTool],
-) -> Vec<NewerTool> {
+async fn find_newer(heart: &Executor, instances: &[AssignedInstance], known: &[NewerTool]) -> Vec<NewerTool> {
     let (mut listed, mut found) = (BTreeMap::new(), Vec::new());
     for instance in instances {
         for spec in &instance.runtime.tools {
-            let Some((tool, toolchain)) = Tool::find(&spec.name).zip(spec.toolchain.as_ref())
-            else {
+            let Some((tool, toolchain)) = Tool::find(&spec.name).zip(spec.toolchain.as_ref()) else {
                 continue;
             };
             if !listed.contains_key(tool.name) {
@@ -71,11 +56,7 @@ async fn find_newer(
                 }
                 listed.insert(tool.name, versions);
             }
-            let newer = tool.newer(
-                &spec.wanted,
-                &range::numbers(&toolchain.version),
-                &listed[tool.name],
-            );
+            let newer = tool.newer(&spec.wanted, &range::numbers(&toolchain.version), &listed[tool.name]);
             let newer = newer.map(|newer| NewerTool {
                 name: spec.name.clone(),
                 wanted: spec.wanted.clone(),

@@ -49,14 +49,8 @@ impl Access {
         }
         let is_file = |path: &str| root.kind(path).map(|kind| kind == PathKind::File);
         let outcome = |all: &[(&str, Rc<Htaccess>)], path| {
-            let rewrites = all
-                .iter()
-                .map(|(directory, rules)| (*directory, &rules.rewrites));
-            let request = Request {
-                visitor,
-                path,
-                is_file: &is_file,
-            };
+            let rewrites = all.iter().map(|(directory, rules)| (*directory, &rules.rewrites));
+            let request = Request { visitor, path, is_file: &is_file };
             let mut refused = all.iter().flat_map(|(_, rules)| &rules.refused);
             match refused.any(|address| address.is_match(&format!("/{path}")).unwrap_or(true)) {
                 true => RewriteOutcome::Refused,
@@ -69,8 +63,7 @@ impl Access {
         // `index.php` also answers for other paths, which may have their own rules.
         let requested = visitor.path();
         let requested = requested.trim_start_matches('/');
-        requested == path
-            || outcome(&self.rules_along(root, requested), requested) != RewriteOutcome::Refused
+        requested == path || outcome(&self.rules_along(root, requested), requested) != RewriteOutcome::Refused
     }
 
     /// True once an `.htaccess` file has applied to any request.
@@ -83,9 +76,7 @@ impl Access {
         let ends = path.match_indices('/').map(|(end, _)| end);
         let directories = std::iter::once(0).chain(ends);
         let directories = directories.filter_map(|end| path.get(..end));
-        directories
-            .filter_map(|directory| Some((directory, self.of(root, directory)?)))
-            .collect()
+        directories.filter_map(|directory| Some((directory, self.of(root, directory)?))).collect()
     }
 
     /// The rules of the file in a directory; none if there is no such file.
@@ -150,15 +141,8 @@ fn notices(path: &str, rules: &Htaccess) -> Vec<String> {
 }
 
 /// Evaluates all files that apply to a file called `name`, the outermost first.
-fn admits<'a>(
-    all: &(impl Iterator<Item = &'a Htaccess> + Clone),
-    name: &str,
-    visitor: Visitor<'_>,
-) -> bool {
-    let request = AccessRequest {
-        visitor,
-        variables: all.clone().flat_map(|rules| &rules.variables).collect(),
-    };
+fn admits<'a>(all: &(impl Iterator<Item = &'a Htaccess> + Clone), name: &str, visitor: Visitor<'_>) -> bool {
+    let request = AccessRequest { visitor, variables: all.clone().flat_map(|rules| &rules.variables).collect() };
     let sections = || all.clone().flat_map(|rules| &rules.sections);
     let mut rules = EffectiveRules::default();
     for section in sections().filter(|section| section.files.is_none()) {
@@ -206,16 +190,11 @@ impl<'a> EffectiveRules<'a> {
 
     fn admits(&self, request: &AccessRequest<'_>) -> bool {
         let is_required = !self.required.is_empty();
-        let is_fulfilled =
-            Combinator::Any.verdict(self.required.iter().copied(), request) == Verdict::Granted;
-        let mut satisfied = self
-            .listed
-            .iter()
-            .rev()
-            .filter_map(|directive| match directive {
-                Directive::Satisfy { any } => Some(*any),
-                _ => None,
-            });
+        let is_fulfilled = Combinator::Any.verdict(self.required.iter().copied(), request) == Verdict::Granted;
+        let mut satisfied = self.listed.iter().rev().filter_map(|directive| match directive {
+            Directive::Satisfy { any } => Some(*any),
+            _ => None,
+        });
         let lists = self.lists_admit(request);
         match satisfied.next() {
             _ if self.is_refused => false,

@@ -48,14 +48,8 @@ impl Body for ResponseBody {
             Self::Text(text) if text.is_empty() => None,
             Self::Text(text) => Some(Ok(Frame::data(std::mem::take(text)))),
             Self::File { remaining: 0, .. } => None,
-            Self::File {
-                file,
-                offset,
-                remaining,
-            } => {
-                let wanted = usize::try_from(*remaining)
-                    .unwrap_or(CHUNK_BYTES)
-                    .min(CHUNK_BYTES);
+            Self::File { file, offset, remaining } => {
+                let wanted = usize::try_from(*remaining).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
                 let mut chunk = vec![0; wanted];
                 // Usually, this reads from the kernel's cache. A slow disk delays only this site.
                 match file.read_at(&mut chunk, *offset) {

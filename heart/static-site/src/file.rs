@@ -61,11 +61,7 @@ pub(super) struct Content {
 
 impl Content {
     fn of(metadata: &Metadata) -> Self {
-        Self {
-            inode: metadata.ino(),
-            changed: (metadata.ctime(), metadata.ctime_nsec()),
-            size: metadata.len(),
-        }
+        Self { inode: metadata.ino(), changed: (metadata.ctime(), metadata.ctime_nsec()), size: metadata.len() }
     }
 }
 
@@ -99,11 +95,7 @@ impl Root {
         let root = Self {
             path: site.project.clone(),
             project: openat(CWD, &site.project, flags, Mode::empty())?,
-            subpath: site
-                .document_root
-                .components()
-                .filter(|component| *component != Component::CurDir)
-                .collect(),
+            subpath: site.document_root.components().filter(|component| *component != Component::CurDir).collect(),
             package: site.package.clone(),
             data: match &site.data {
                 Some(data) => Some((data.clone(), openat(CWD, data, flags, Mode::empty())?)),
@@ -130,11 +122,7 @@ impl Root {
             Some(_) | None => return SitePath::Nothing,
         };
         match self.tag(&file, relative, Content::of(&metadata)) {
-            Ok(Some(tag)) => SitePath::File(OpenFile {
-                size: metadata.len(),
-                file,
-                tag,
-            }),
+            Ok(Some(tag)) => SitePath::File(OpenFile { size: metadata.len(), file, tag }),
             Ok(None) | Err(_) => SitePath::Nothing,
         }
     }
@@ -158,9 +146,7 @@ impl Root {
             Ok(_) => Err(io::Error::other("it is not a file")),
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
             // Nothing is served from an unreadable directory.
-            Err(_) if directory.is_some_and(|directory| self.try_open(directory).is_none()) => {
-                Ok(None)
-            }
+            Err(_) if directory.is_some_and(|directory| self.try_open(directory).is_none()) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -185,11 +171,7 @@ impl Root {
     /// Opens the target of a link into the application's persistent directories.
     fn open_data(&self, relative: &Path, flags: OFlags) -> io::Result<OwnedFd> {
         let (data_root, data) = self.data.as_ref().ok_or(Errno::XDEV)?;
-        let full_path = self
-            .path
-            .join(&self.subpath)
-            .join(relative)
-            .canonicalize()?;
+        let full_path = self.path.join(&self.subpath).join(relative).canonicalize()?;
         let data_path = full_path.strip_prefix(data_root).map_err(|_| Errno::XDEV)?;
         let beneath = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
         Ok(openat2(data, data_path, flags, Mode::empty(), beneath)?)
@@ -232,13 +214,7 @@ impl Root {
 
     /// The package and the path determine the content of a file, unless a startup command has changed it. Hashing some
     /// pieces detects that.
-    fn hash_large(
-        &self,
-        hasher: &mut Hasher,
-        file: &File,
-        relative: &str,
-        size: u64,
-    ) -> io::Result<()> {
+    fn hash_large(&self, hasher: &mut Hasher, file: &File, relative: &str, size: u64) -> io::Result<()> {
         if let Some(package) = &self.package {
             hasher.update(package.as_bytes());
         } else {

@@ -95,25 +95,14 @@ impl Site {
     /// The project is the working directory, unless the root is absolute.
     fn of(root: &OsStr) -> Self {
         let root = PathBuf::from(root);
-        let (project, document_root) = if root.is_absolute() {
-            (root, PathBuf::new())
-        } else {
-            (PathBuf::from("."), root)
-        };
-        Self {
-            project,
-            document_root,
-            ..Self::default()
-        }
+        let (project, document_root) =
+            if root.is_absolute() { (root, PathBuf::new()) } else { (PathBuf::from("."), root) };
+        Self { project, document_root, ..Self::default() }
     }
 
     /// The root, as in the arguments.
     fn name(&self) -> &Path {
-        if self.document_root.as_os_str().is_empty() {
-            &self.project
-        } else {
-            &self.document_root
-        }
+        if self.document_root.as_os_str().is_empty() { &self.project } else { &self.document_root }
     }
 }
 
@@ -158,18 +147,14 @@ pub fn main() -> ExitCode {
             "usage: pm static --root DIRECTORY [--package DIGEST] [--data DIRECTORY] [--php PROGRAM] [--files immutable]",
         );
     };
-    let port = std::env::var("PM_PORT")
-        .ok()
-        .and_then(|port| port.parse().ok());
+    let port = std::env::var("PM_PORT").ok().and_then(|port| port.parse().ok());
     let Some(port) = port else {
         return fail("PM_PORT is not set to a port number");
     };
     match run(&site, port) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let cause = std::error::Error::source(&error)
-                .map(|source| format!(": {source}"))
-                .unwrap_or_default();
+            let cause = std::error::Error::source(&error).map(|source| format!(": {source}")).unwrap_or_default();
             fail(&format!("{error}{cause}"))
         }
     }
@@ -244,11 +229,7 @@ fn listen(port: u16) -> io::Result<TcpListener> {
 ///
 /// # Errors
 /// If the directory cannot be opened, or php-fpm is not running.
-pub async fn serve(
-    site: &Site,
-    listener: TcpListener,
-    shutdown: CancellationToken,
-) -> Result<(), Error> {
+pub async fn serve(site: &Site, listener: TcpListener, shutdown: CancellationToken) -> Result<(), Error> {
     Server::open(site).await?.serve(listener, shutdown).await
 }
 
@@ -268,16 +249,9 @@ struct Pages {
 
 impl Server {
     async fn open(site: &Site) -> Result<Self, Error> {
-        let root = Root::open(site).map_err(|source| Error::Root {
-            root: site.name().to_owned(),
-            source,
-        })?;
+        let root = Root::open(site).map_err(|source| Error::Root { root: site.name().to_owned(), source })?;
         let pool = match &site.php {
-            Some(program) => Some(
-                Pool::start(program, &site.project)
-                    .await
-                    .map_err(Error::Php)?,
-            ),
+            Some(program) => Some(Pool::start(program, &site.project).await.map_err(Error::Php)?),
             None => None,
         };
         let php = pool.as_ref().map(|pool| {
@@ -290,17 +264,10 @@ impl Server {
             mounts: Mounts::open(site)?,
             is_immutable: site.is_immutable && site.php.is_none(),
         };
-        Ok(Self {
-            pages: Rc::new(pages),
-            pool,
-        })
+        Ok(Self { pages: Rc::new(pages), pool })
     }
 
-    async fn serve(
-        mut self,
-        listener: TcpListener,
-        shutdown: CancellationToken,
-    ) -> Result<(), Error> {
+    async fn serve(mut self, listener: TcpListener, shutdown: CancellationToken) -> Result<(), Error> {
         let served = accept(&self.pages, listener, shutdown);
         let ended = async {
             match &mut self.pool {
@@ -330,15 +297,9 @@ impl Pages {
         let path = RequestPath::parse(request.uri().path());
         let mut response = self.content(request, client).await;
         if let Some(path) = path {
-            self.files
-                .borrow()
-                .rules()
-                .add_headers_of_url(&path.names, response.headers_mut());
+            self.files.borrow().rules().add_headers_of_url(&path.names, response.headers_mut());
         }
-        if self.is_immutable
-            && response.status() == StatusCode::OK
-            && self.files.borrow().is_public()
-        {
+        if self.is_immutable && response.status() == StatusCode::OK && self.files.borrow().is_public() {
             let mark = HeaderValue::from_static(CACHEABLE);
             response.headers_mut().append(CONNECTION, mark);
         }
@@ -380,10 +341,7 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
     let permits = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         let accepted = async {
-            let permit = Arc::clone(&permits)
-                .acquire_owned()
-                .await
-                .expect("the semaphore is never closed");
+            let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
             let (stream, client) = listener.accept().await?;
             Ok::<_, io::Error>((stream, client.ip(), permit))
         };
@@ -396,12 +354,7 @@ async fn accept(pages: &Rc<Pages>, listener: TcpListener, shutdown: Cancellation
         let Ok(accepted) = accepted else { continue };
         match accepted {
             Ok((stream, client, permit)) => {
-                serve_connection(
-                    pages,
-                    &graceful,
-                    AcceptedConnection { stream, client },
-                    permit,
-                );
+                serve_connection(pages, &graceful, AcceptedConnection { stream, client }, permit);
             }
             // Out of descriptors or memory. The connection stays in the queue until a later attempt.
             Err(_) => back_off(&shutdown).await,

@@ -22,9 +22,8 @@ pub(super) const OPTION: &str = "--mount";
 /// The command that serves these directories.
 pub fn mount_arguments(pm: &Path, directories: &BTreeMap<String, String>) -> Vec<String> {
     let start = [&*pm.to_string_lossy(), "static", "--root", "."].map(str::to_owned);
-    let mounts = directories
-        .iter()
-        .flat_map(|(prefix, directory)| [OPTION.to_owned(), format!("{prefix}={directory}")]);
+    let mounts =
+        directories.iter().flat_map(|(prefix, directory)| [OPTION.to_owned(), format!("{prefix}={directory}")]);
     start.into_iter().chain(mounts).collect()
 }
 
@@ -37,15 +36,10 @@ impl Mounts {
         let open = |directory: &Path| -> io::Result<Files> {
             std::fs::create_dir_all(directory)?;
             // Links inside of it cannot lead to the rest of the application.
-            Ok(Files::without_rules(Root::open(&Site::of(
-                directory.canonicalize()?.as_os_str(),
-            ))?))
+            Ok(Files::without_rules(Root::open(&Site::of(directory.canonicalize()?.as_os_str()))?))
         };
         let all = site.mounts.iter().map(|(prefix, root)| {
-            let files = open(root).map_err(|source| Error::Root {
-                root: root.clone(),
-                source,
-            })?;
+            let files = open(root).map_err(|source| Error::Root { root: root.clone(), source })?;
             Ok((prefix.clone(), RefCell::new(files)))
         });
         let all: BTreeMap<_, _> = all.collect::<Result<_, Error>>()?;
@@ -57,32 +51,16 @@ impl Mounts {
         mut request: Request<Ignored>,
         client: std::net::IpAddr,
     ) -> Response<ResponseBody> {
-        let mount = self
-            .0
-            .iter()
-            .rfind(|(prefix, _)| is_below(request.uri().path(), prefix));
-        let subpath = mount.and_then(|(prefix, _)| {
-            request
-                .uri()
-                .path()
-                .strip_prefix(prefix.as_str())?
-                .parse()
-                .ok()
-        });
+        let mount = self.0.iter().rfind(|(prefix, _)| is_below(request.uri().path(), prefix));
+        let subpath = mount.and_then(|(prefix, _)| request.uri().path().strip_prefix(prefix.as_str())?.parse().ok());
         let Some(((prefix, files), subpath)) = mount.zip(subpath) else {
             return response::text(StatusCode::NOT_FOUND, "not found");
         };
         *request.uri_mut() = subpath;
         let outer = response::forwarded_prefix(request.headers());
         if let Ok(both) = HeaderValue::try_from(format!("{outer}{prefix}")) {
-            request
-                .headers_mut()
-                .insert(response::FORWARDED_PREFIX, both);
+            request.headers_mut().insert(response::FORWARDED_PREFIX, both);
         }
-        response::respond(
-            &mut files.borrow_mut(),
-            &request,
-            Visitor::of(&request, client),
-        )
+        response::respond(&mut files.borrow_mut(), &request, Visitor::of(&request, client))
     }
 }

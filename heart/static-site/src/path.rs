@@ -33,10 +33,7 @@ impl RequestPath {
             }
             names.push(name);
         }
-        Some(Self {
-            is_directory: raw.ends_with('/'),
-            names,
-        })
+        Some(Self { is_directory: raw.ends_with('/'), names })
     }
 
     /// The names joined, relative to the root.

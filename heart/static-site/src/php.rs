@@ -57,9 +57,7 @@ pub(super) fn choose(files: &Files, path: &str, names: &[String]) -> Option<Scri
         None => files.root.kind(&names.join("/")).is_some(),
     };
     match files.rules().outcome(names, exists) {
-        Some(RuleOutcome::File(_, to)) => {
-            self::script(&files.root, &to).filter(|script| !script.is_front)
-        }
+        Some(RuleOutcome::File(_, to)) => self::script(&files.root, &to).filter(|script| !script.is_front),
         Some(RuleOutcome::Elsewhere(..)) => None,
         None => script,
     }
@@ -69,38 +67,22 @@ pub(super) fn choose(files: &Files, path: &str, names: &[String]) -> Option<Scri
 fn script(root: &Root, path: &str) -> Option<Script> {
     let front = || {
         let has_front = root.kind(INDEX) == Some(PathKind::File);
-        has_front.then(|| Script {
-            file: INDEX.to_owned(),
-            rest: String::new(),
-            is_front: true,
-        })
+        has_front.then(|| Script { file: INDEX.to_owned(), rest: String::new(), is_front: true })
     };
     let Some(path) = RequestPath::parse(path) else {
         // No file can have such a name, but an application may understand it. Hidden files stay hidden.
-        let is_hidden = ["/.", "/%2e", "/%2E"]
-            .iter()
-            .any(|start| path.contains(start));
+        let is_hidden = ["/.", "/%2e", "/%2E"].iter().any(|start| path.contains(start));
         return front().filter(|_| !is_hidden);
     };
     let is_file = |file: &str| root.kind(file) == Some(PathKind::File);
-    let chosen = |file: &str| Script {
-        file: file.to_owned(),
-        rest: String::new(),
-        is_front: false,
-    };
+    let chosen = |file: &str| Script { file: file.to_owned(), rest: String::new(), is_front: false };
     for (index, name) in path.names.iter().enumerate() {
         let file = path.names[..=index].join("/");
         if name.to_ascii_lowercase().ends_with(".php") && is_file(&file) {
-            let rest = path.names[index + 1..]
-                .iter()
-                .map(|name| format!("/{name}"));
+            let rest = path.names[index + 1..].iter().map(|name| format!("/{name}"));
             let end = if path.is_directory { "/" } else { "" };
             let rest = rest.collect::<String>() + end;
-            return Some(Script {
-                file,
-                rest,
-                is_front: false,
-            });
+            return Some(Script { file, rest, is_front: false });
         }
     }
     let relative = path.relative();
@@ -126,10 +108,7 @@ fn script(root: &Root, path: &str) -> Option<Script> {
 
 impl Php {
     pub(super) fn new(pool: &Pool, document_root: &Path) -> std::io::Result<Self> {
-        Ok(Self {
-            socket: pool.socket(),
-            document_root: document_root.canonicalize()?,
-        })
+        Ok(Self { socket: pool.socket(), document_root: document_root.canonicalize()? })
     }
 
     /// Lets a script answer a request.
@@ -147,34 +126,16 @@ impl Php {
         };
         answer.await.unwrap_or_else(|error| {
             if error.kind() == std::io::ErrorKind::FileTooLarge {
-                return text(
-                    StatusCode::PAYLOAD_TOO_LARGE,
-                    "the upload is larger than 256 MB",
-                );
+                return text(StatusCode::PAYLOAD_TOO_LARGE, "the upload is larger than 256 MB");
             }
-            super::log(&format!(
-                "paasmaker: php-fpm did not answer {}: {error}",
-                head.uri
-            ));
-            text(
-                StatusCode::BAD_GATEWAY,
-                "the application failed to create this page",
-            )
+            super::log(&format!("paasmaker: php-fpm did not answer {}: {error}", head.uri));
+            text(StatusCode::BAD_GATEWAY, "the application failed to create this page")
         })
     }
 
-    fn parameters(
-        &self,
-        script: &Script,
-        head: &Parts,
-        length: u64,
-        client: IpAddr,
-    ) -> Vec<(String, Vec<u8>)> {
+    fn parameters(&self, script: &Script, head: &Parts, length: u64, client: IpAddr) -> Vec<(String, Vec<u8>)> {
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
-        let target = head
-            .uri
-            .path_and_query()
-            .map_or("/", |target| target.as_str());
+        let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
         let host = header("host").unwrap_or_default();
         let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
         let scheme = header("x-forwarded-proto").unwrap_or("http");
@@ -191,10 +152,7 @@ impl Php {
             ("QUERY_STRING", head.uri.query().unwrap_or_default()),
             ("REQUEST_SCHEME", scheme),
             ("SERVER_NAME", name),
-            (
-                "SERVER_PORT",
-                header("x-forwarded-port").unwrap_or(default_port),
-            ),
+            ("SERVER_PORT", header("x-forwarded-port").unwrap_or(default_port)),
             ("REMOTE_ADDR", &client),
             ("DOCUMENT_ROOT", &root),
             ("DOCUMENT_URI", &path),
@@ -209,15 +167,10 @@ impl Php {
         }
         let (file, length) = (format!("{root}{path}"), length.to_string());
         let protocol = format!("{:?}", head.version);
-        all.extend([
-            ("SCRIPT_FILENAME", file.as_str()),
-            ("CONTENT_LENGTH", &length),
-            ("SERVER_PROTOCOL", &protocol),
-        ]);
+        all.extend([("SCRIPT_FILENAME", file.as_str()), ("CONTENT_LENGTH", &length), ("SERVER_PROTOCOL", &protocol)]);
         let all = all.into_iter();
-        let mut all: Vec<(String, Vec<u8>)> = all
-            .map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec()))
-            .collect();
+        let mut all: Vec<(String, Vec<u8>)> =
+            all.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec())).collect();
         all.extend(headers(&head.headers));
         all
     }
@@ -250,14 +203,7 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "").unwrap();
         };
-        let files = [
-            "index.php",
-            "a.php",
-            "news/index.php",
-            "docs/index.html",
-            "b.css",
-            "empty/x",
-        ];
+        let files = ["index.php", "a.php", "news/index.php", "docs/index.html", "b.css", "empty/x"];
         files.into_iter().for_each(write);
         let root = Root::open(&Site {
             project: temp_dir.path().to_owned(),
@@ -286,13 +232,9 @@ mod tests {
     #[test]
     fn headers_become_cgi_variables_without_allowing_spoofing() {
         let mut all = HeaderMap::new();
-        for (name, value) in [
-            ("proxy", "http://x"),
-            ("x_real", "1"),
-            ("x-real", "2"),
-            ("cookie", "a=1"),
-            ("cookie", "b=2"),
-        ] {
+        for (name, value) in
+            [("proxy", "http://x"), ("x_real", "1"), ("x-real", "2"), ("cookie", "a=1"), ("cookie", "b=2")]
+        {
             all.append(name, value.parse().unwrap());
         }
 

@@ -9,8 +9,8 @@ use common::routing_table::is_below;
 use common::rules::compression::compresses_well;
 use common::rules::redirect::{with_prefix, with_query};
 use http::header::{
-    ACCEPT, ACCEPT_RANGES, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE,
-    ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_RANGE, LOCATION, RANGE, VARY, WWW_AUTHENTICATE,
+    ACCEPT, ACCEPT_RANGES, ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderName,
+    IF_MATCH, IF_NONE_MATCH, IF_RANGE, LOCATION, RANGE, VARY, WWW_AUTHENTICATE,
 };
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 
@@ -53,11 +53,7 @@ impl Files {
     }
 
     /// The response if a visitor may not access a file or page, because it needs a password or is forbidden.
-    pub(super) fn refusal(
-        &mut self,
-        path: &str,
-        visitor: Visitor<'_>,
-    ) -> Option<Response<ResponseBody>> {
+    pub(super) fn refusal(&mut self, path: &str, visitor: Visitor<'_>) -> Option<Response<ResponseBody>> {
         let names: Vec<String> = path.split('/').map(str::to_owned).collect();
         if !self.rules.authorizes(&names, visitor.headers) {
             return Some(challenge());
@@ -72,19 +68,11 @@ impl Files {
             None => Ok(String::new()),
         };
         let rules = Rules::read(&read(rules::REDIRECTS)?, &read(rules::HEADERS)?);
-        Ok(Self {
-            rules,
-            ..Self::without_rules(root)
-        })
+        Ok(Self { rules, ..Self::without_rules(root) })
     }
 
     pub(super) fn without_rules(root: Root) -> Self {
-        Self {
-            root,
-            rules: Rules::read("", ""),
-            access: Access::default(),
-            compressed: GzipCache::default(),
-        }
+        Self { root, rules: Rules::read("", ""), access: Access::default(), compressed: GzipCache::default() }
     }
 }
 
@@ -95,10 +83,7 @@ pub(super) fn respond<Ignored>(
     visitor: Visitor<'_>,
 ) -> Response<ResponseBody> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut response = text(
-            StatusCode::METHOD_NOT_ALLOWED,
-            "only GET and HEAD are supported",
-        );
+        let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are supported");
         set(&mut response, ALLOW, "GET, HEAD");
         return response;
     }
@@ -110,11 +95,7 @@ pub(super) fn respond<Ignored>(
     response
 }
 
-fn answer_get<Ignored>(
-    site: &mut Files,
-    request: &Request<Ignored>,
-    visitor: Visitor<'_>,
-) -> Response<ResponseBody> {
+fn answer_get<Ignored>(site: &mut Files, request: &Request<Ignored>, visitor: Visitor<'_>) -> Response<ResponseBody> {
     let Some(path) = RequestPath::parse(request.uri().path()) else {
         return not_found(site);
     };
@@ -129,13 +110,9 @@ fn answer_get<Ignored>(
         }
         Some(RuleOutcome::File(status, to)) => {
             let target = RequestPath::parse(&to);
-            if let Some(Page::File(file, name)) =
-                target.and_then(|path| find(&mut site.root, &path))
-            {
+            if let Some(Page::File(file, name)) = target.and_then(|path| find(&mut site.root, &path)) {
                 return match status {
-                    StatusCode::OK if name.ends_with(".html") && wants_asset(request) => {
-                        not_found(site)
-                    }
+                    StatusCode::OK if name.ends_with(".html") && wants_asset(request) => not_found(site),
                     StatusCode::OK => send(site, file, &name, visitor),
                     status => {
                         // This applies the file's passwords and headers, but ignores ranges and cached versions.
@@ -153,29 +130,22 @@ fn answer_get<Ignored>(
     }
     match found {
         Some(Page::File(file, name)) => send(site, file, &name, visitor),
-        Some(Page::Directory) => redirect_to(
-            StatusCode::MOVED_PERMANENTLY,
-            &with_prefix(prefix, &path.directory_location()),
-            query,
-        ),
+        Some(Page::Directory) => {
+            redirect_to(StatusCode::MOVED_PERMANENTLY, &with_prefix(prefix, &path.directory_location()), query)
+        }
         None => not_found(site),
     }
 }
 
 /// The path at which the site is mounted; empty at the root.
 pub(super) fn forwarded_prefix(headers: &HeaderMap) -> &str {
-    let prefix = headers
-        .get(FORWARDED_PREFIX)
-        .and_then(|value| value.to_str().ok());
+    let prefix = headers.get(FORWARDED_PREFIX).and_then(|value| value.to_str().ok());
     prefix.unwrap_or_default()
 }
 
 /// True for a script or the like, which no page can replace. A browser that opens `/packages/vue.js` wants a page.
 fn wants_asset<Ignored>(request: &Request<Ignored>) -> bool {
-    let accept = request
-        .headers()
-        .get(ACCEPT)
-        .and_then(|value| value.to_str().ok());
+    let accept = request.headers().get(ACCEPT).and_then(|value| value.to_str().ok());
     let extension = request.uri().path().rsplit('.').next();
     matches!(extension, Some("js" | "mjs" | "css" | "map" | "wasm"))
         && !accept.unwrap_or_default().contains("text/html")
@@ -230,8 +200,7 @@ fn not_found(site: &mut Files) -> Response<ResponseBody> {
     };
     let size = page.size;
     let mut response = file_response(page, StatusCode::NOT_FOUND, NOT_FOUND_PAGE, 0, size);
-    site.rules
-        .add_headers(NOT_FOUND_PAGE, response.headers_mut());
+    site.rules.add_headers(NOT_FOUND_PAGE, response.headers_mut());
     response
 }
 
@@ -246,20 +215,12 @@ fn without_conditions(headers: &HeaderMap) -> HeaderMap {
 
 /// Asks for a password.
 pub(super) fn challenge() -> Response<ResponseBody> {
-    let mut response = text(
-        StatusCode::UNAUTHORIZED,
-        "this page needs a user name and a password",
-    );
+    let mut response = text(StatusCode::UNAUTHORIZED, "this page needs a user name and a password");
     set(&mut response, WWW_AUTHENTICATE, "Basic realm=\"site\"");
     response
 }
 
-fn send(
-    site: &mut Files,
-    file: OpenFile,
-    name: &str,
-    visitor: Visitor<'_>,
-) -> Response<ResponseBody> {
+fn send(site: &mut Files, file: OpenFile, name: &str, visitor: Visitor<'_>) -> Response<ResponseBody> {
     // Check the file itself, because it has several paths: `/about` is also `about.html`.
     if let Some(refusal) = site.refusal(name, visitor) {
         return refusal;
@@ -276,8 +237,7 @@ fn send(
         let etag = etag.strip_prefix("W/").unwrap_or(etag);
         etag == tag || etag == gzip_tag
     };
-    let use_gzip =
-        is_compressible && !headers.contains_key(RANGE) && compression::is_accepted(headers);
+    let use_gzip = is_compressible && !headers.contains_key(RANGE) && compression::is_accepted(headers);
     let mut response = if names(headers, IF_NONE_MATCH, is_known) {
         let mut response = Response::new(ResponseBody::empty());
         *response.status_mut() = StatusCode::NOT_MODIFIED;
@@ -313,35 +273,21 @@ fn part(file: OpenFile, name: &str, headers: &HeaderMap) -> Response<ResponseBod
         Range::Whole => file_response(file, StatusCode::OK, name, 0, size),
         Range::Part { first, last } => {
             let length = last - first + 1;
-            let mut response =
-                file_response(file, StatusCode::PARTIAL_CONTENT, name, first, length);
+            let mut response = file_response(file, StatusCode::PARTIAL_CONTENT, name, first, length);
             let range = format!("bytes {first}-{last}/{size}");
             set(&mut response, CONTENT_RANGE, &range);
             response
         }
         Range::Outside => {
-            let mut response = text(
-                StatusCode::RANGE_NOT_SATISFIABLE,
-                "the requested range is outside of the file",
-            );
+            let mut response = text(StatusCode::RANGE_NOT_SATISFIABLE, "the requested range is outside of the file");
             set(&mut response, CONTENT_RANGE, &format!("bytes */{size}"));
             response
         }
     }
 }
 
-fn file_response(
-    file: OpenFile,
-    status: StatusCode,
-    name: &str,
-    offset: u64,
-    length: u64,
-) -> Response<ResponseBody> {
-    let mut response = Response::new(ResponseBody::File {
-        file: file.file,
-        offset,
-        remaining: length,
-    });
+fn file_response(file: OpenFile, status: StatusCode, name: &str, offset: u64, length: u64) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::File { file: file.file, offset, remaining: length });
     *response.status_mut() = status;
     set(&mut response, CONTENT_TYPE, content_type(name));
     set(&mut response, CONTENT_LENGTH, &length.to_string());
@@ -395,35 +341,21 @@ fn wanted_range(file: &OpenFile, headers: &HeaderMap) -> Range {
         return Range::Whole;
     };
     let number = |digits: &str| -> Option<u64> {
-        if digits.bytes().all(|byte| byte.is_ascii_digit()) {
-            digits.parse().ok()
-        } else {
-            None
-        }
+        if digits.bytes().all(|byte| byte.is_ascii_digit()) { digits.parse().ok() } else { None }
     };
     match (first, last) {
         ("", suffix) => match number(suffix) {
             None => Range::Whole,
             Some(0) => Range::Outside,
             Some(_) if file.size == 0 => Range::Outside,
-            Some(length) => Range::Part {
-                first: file.size.saturating_sub(length),
-                last: file.size - 1,
-            },
+            Some(length) => Range::Part { first: file.size.saturating_sub(length), last: file.size - 1 },
         },
         (first, last) => {
-            let end = if last.is_empty() {
-                Some(u64::MAX)
-            } else {
-                number(last)
-            };
+            let end = if last.is_empty() { Some(u64::MAX) } else { number(last) };
             match (number(first), end) {
                 (Some(first), Some(end)) if first > end => Range::Whole,
                 (Some(first), Some(_)) if first >= file.size => Range::Outside,
-                (Some(first), Some(end)) => Range::Part {
-                    first,
-                    last: end.min(file.size - 1),
-                },
+                (Some(first), Some(end)) => Range::Part { first, last: end.min(file.size - 1) },
                 _ => Range::Whole,
             }
         }

@@ -68,16 +68,9 @@ impl Rules {
             if let Some((path, is_ours)) = path(line) {
                 let counts = is_ours && self.headers.len() <= RULES_MAX;
                 if !counts {
-                    log(
-                        HEADERS,
-                        number,
-                        "is for another host, or exceeds the allowed number of paths",
-                    );
+                    log(HEADERS, number, "is for another host, or exceeds the allowed number of paths");
                 }
-                let block = Block {
-                    counts,
-                    ..Block::default()
-                };
+                let block = Block { counts, ..Block::default() };
                 self.headers.push((PathPattern::of(path), block));
             } else if let Some((_, block)) = self.headers.last_mut()
                 && !block.add(text)
@@ -86,8 +79,7 @@ impl Rules {
                 log(HEADERS, number, reason);
             }
         }
-        self.headers
-            .retain(|(_, block)| block.logins.is_some() || !block.headers.is_empty());
+        self.headers.retain(|(_, block)| block.logins.is_some() || !block.headers.is_empty());
     }
 
     /// True if anything needs a password.
@@ -97,19 +89,12 @@ impl Rules {
 
     /// True if the path needs no password, or if the request has a valid one.
     pub(super) fn authorizes(&self, names: &[String], headers: &HeaderMap) -> bool {
-        let credentials = headers
-            .get(AUTHORIZATION)
-            .and_then(|value| value.to_str().ok());
+        let credentials = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         let credentials = credentials.and_then(|value| value.strip_prefix("Basic "));
-        let blocks = self
-            .headers
-            .iter()
-            .filter(|(path, _)| path.find(names).is_some());
+        let blocks = self.headers.iter().filter(|(path, _)| path.find(names).is_some());
         let mut required = blocks.filter_map(|(_, block)| block.logins.as_ref());
         let is_given = |login: &String| {
-            credentials.is_some_and(|given| {
-                verify_slices_are_equal(given.as_bytes(), login.as_bytes()).is_ok()
-            })
+            credentials.is_some_and(|given| verify_slices_are_equal(given.as_bytes(), login.as_bytes()).is_ok())
         };
         required.all(|logins| logins.iter().any(is_given))
     }
@@ -136,18 +121,10 @@ impl Rules {
     /// name.
     pub(super) fn add_headers(&self, file: &str, headers: &mut HeaderMap) {
         let page = file.strip_suffix(".html").unwrap_or(file);
-        let directory = page
-            .strip_suffix("index")
-            .filter(|above| above.is_empty() || above.ends_with('/'));
-        let urls = [file, page, directory.unwrap_or(file)].map(|url| {
-            url.split_terminator('/')
-                .map(str::to_owned)
-                .collect::<Vec<_>>()
-        });
-        let blocks = self
-            .headers
-            .iter()
-            .filter(|(path, _)| urls.iter().any(|names| path.find(names).is_some()));
+        let directory = page.strip_suffix("index").filter(|above| above.is_empty() || above.ends_with('/'));
+        let urls = [file, page, directory.unwrap_or(file)]
+            .map(|url| url.split_terminator('/').map(str::to_owned).collect::<Vec<_>>());
+        let blocks = self.headers.iter().filter(|(path, _)| urls.iter().any(|names| path.find(names).is_some()));
         let mut added = HeaderMap::new();
         for (_, block) in blocks {
             for (name, value) in &block.headers {
@@ -161,15 +138,10 @@ impl Rules {
     /// Adds the headers for the URL of a request, whichever file or script has answered it. Those that describe a
     /// certain file, or let it be cached, are left out, for the same reason.
     pub(super) fn add_headers_of_url(&self, names: &[String], headers: &mut HeaderMap) {
-        let blocks = self
-            .headers
-            .iter()
-            .filter(|(path, _)| path.find(names).is_some());
+        let blocks = self.headers.iter().filter(|(path, _)| path.find(names).is_some());
         for (name, value) in blocks.flat_map(|(_, block)| &block.headers) {
             let caches = name == CACHE_CONTROL
-                && value
-                    .to_str()
-                    .is_ok_and(|text| text.contains("age=") || text.contains("immutable"));
+                && value.to_str().is_ok_and(|text| text.contains("age=") || text.contains("immutable"));
             let is_of_file = caches || [CONTENT_TYPE, CONTENT_ENCODING, EXPIRES].contains(name);
             if !is_of_file && headers.get_all(name).iter().all(|known| known != value) {
                 headers.append(name.clone(), value.clone());
@@ -193,12 +165,8 @@ impl Block {
     fn add(&mut self, line: &str) -> bool {
         if is_login(line) {
             // If the line contains no valid login, all access is denied, because the files are meant to be protected.
-            let credentials = line
-                .split_once(':')
-                .map_or("", |(_, credentials)| credentials);
-            let credentials = credentials
-                .split_whitespace()
-                .filter(|login| login.contains(':'));
+            let credentials = line.split_once(':').map_or("", |(_, credentials)| credentials);
+            let credentials = credentials.split_whitespace().filter(|login| login.contains(':'));
             let known = self.logins.get_or_insert_default();
             let before = known.len();
             known.extend(credentials.map(|login| STANDARD.encode(login)));
@@ -271,27 +239,14 @@ mod tests {
 
         assert_eq!(outcome(rules, "/old", false), redirect(301, "/new"));
         assert_eq!(outcome(rules, "/old", true), None);
-        assert_eq!(
-            outcome(rules, "/blog/2024/hi", false),
-            redirect(302, "/hi-2024")
-        );
-        assert_eq!(
-            outcome(rules, "/a/b c/d", false),
-            redirect(308, "https://a.example/b%20c/d")
-        );
+        assert_eq!(outcome(rules, "/blog/2024/hi", false), redirect(302, "/hi-2024"));
+        assert_eq!(outcome(rules, "/a/b c/d", false), redirect(308, "https://a.example/b%20c/d"));
         assert_eq!(outcome("/shop/ /shop", "/shop", false), None);
         let fragment = redirect(302, "/help#prices");
-        assert_eq!(
-            outcome("/faq /help#prices 302 # why", "/faq", false),
-            fragment
-        );
+        assert_eq!(outcome("/faq /help#prices 302 # why", "/faq", false), fragment);
         assert_eq!(outcome(rules, "/secret", true), file(404, "/404.html"));
         for path in ["/never", "/blog/2024", "/x", "/z"] {
-            assert_eq!(
-                outcome(rules, path, false),
-                file(200, "/index.html"),
-                "{path}"
-            );
+            assert_eq!(outcome(rules, path, false), file(200, "/index.html"), "{path}");
         }
     }
 
@@ -309,10 +264,7 @@ mod tests {
 
     #[test]
     fn a_url_gets_its_headers_but_another_page_is_not_cached_under_it() {
-        let rules = Rules::read(
-            "",
-            "/app/*\n  X-Frame-Options: DENY\n  Cache-Control: max-age=9\n/\n  X-Home: 1\n",
-        );
+        let rules = Rules::read("", "/app/*\n  X-Frame-Options: DENY\n  Cache-Control: max-age=9\n/\n  X-Home: 1\n");
         let mut headers = HeaderMap::new();
 
         rules.add_headers("index.html", &mut headers);
@@ -353,8 +305,7 @@ mod tests {
 
     #[test]
     fn files_with_a_password_stay_protected_when_its_rule_is_misspelled() {
-        let visitor =
-            HeaderMap::from_iter([(AUTHORIZATION, "Basic bWU6c2VjcmV0".parse().unwrap())]);
+        let visitor = HeaderMap::from_iter([(AUTHORIZATION, "Basic bWU6c2VjcmV0".parse().unwrap())]);
         let names = ["in".to_owned(), "a".to_owned()];
         for (text, is_allowed) in [
             ("/in/*\nBasic-Auth: me:secret", true),
@@ -382,9 +333,7 @@ mod tests {
         rules.add_headers("in/a", &mut headers);
 
         assert!(headers.is_empty());
-        assert!(
-            authorizes("out", "") && !authorizes("in/a", "") && !authorizes("in/a", "Basic eA==")
-        );
+        assert!(authorizes("out", "") && !authorizes("in/a", "") && !authorizes("in/a", "Basic eA=="));
         assert!(authorizes("in/a", "Basic bWU6c2VjcmV0"));
         for wrong in ["", "bWU6c2Vj", "bWU6c2VjcmV1", "bWU6c2VjcmV0eA=="] {
             assert!(!authorizes("in/a", &format!("Basic {wrong}")), "{wrong}");

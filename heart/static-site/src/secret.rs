@@ -58,14 +58,7 @@ mod tests {
         ] {
             assert!(is_php(name), "{name}");
         }
-        for name in [
-            "php.html",
-            "a.phpunit",
-            "a.php.txt",
-            "page.php?id=3.html",
-            "x.php/style.css",
-            "php",
-        ] {
+        for name in ["php.html", "a.phpunit", "a.php.txt", "page.php?id=3.html", "x.php/style.css", "php"] {
             assert!(!is_php(name), "{name}");
         }
     }

@@ -34,11 +34,7 @@ impl<'a> Visitor<'a> {
         let Some(path) = RequestPath::parse(raw) else {
             return raw.to_owned();
         };
-        let end = if path.is_directory && !path.names.is_empty() {
-            "/"
-        } else {
-            ""
-        };
+        let end = if path.is_directory && !path.names.is_empty() { "/" } else { "" };
         format!("/{}{end}", path.names.join("/"))
     }
 }
@@ -46,10 +42,7 @@ impl<'a> Visitor<'a> {
 /// The router appends an address behind a proxy only if it trusts the proxy. The last address is then the proxy's, and
 /// the one before it is the visitor's, unless the router names another.
 fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
-    if headers
-        .get(CONNECTION)
-        .is_some_and(|names| names == VISITOR_HEADER)
-    {
+    if headers.get(CONNECTION).is_some_and(|names| names == VISITOR_HEADER) {
         return forwarded_address(headers.get(VISITOR_HEADER)?.to_str().ok()?);
     }
     let list = headers.get("x-forwarded-for")?.to_str().ok()?;
@@ -77,10 +70,7 @@ mod tests {
     #[test]
     fn only_the_router_can_set_the_client_address() {
         let mut headers = HeaderMap::new();
-        headers.insert(
-            "x-forwarded-for",
-            "192.0.2.7, 10.0.0.1, 10.0.0.2".parse().unwrap(),
-        );
+        headers.insert("x-forwarded-for", "192.0.2.7, 10.0.0.1, 10.0.0.2".parse().unwrap());
         headers.insert(VISITOR_HEADER, "192.0.2.7".parse().unwrap());
         assert_eq!(forwarded_for(&headers).unwrap().to_string(), "10.0.0.1");
 

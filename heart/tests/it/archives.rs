@@ -36,10 +36,7 @@ fn the_same_content_gives_the_same_package() {
     assert_eq!(pack(&second, &b), packed);
     assert_eq!(fs::read(&a).unwrap(), fs::read(&b).unwrap());
     assert_eq!(packed.size, fs::metadata(&a).unwrap().len());
-    assert_eq!(
-        packed.digest,
-        common::digest::Digest::of(&fs::read(&a).unwrap())
-    );
+    assert_eq!(packed.digest, common::digest::Digest::of(&fs::read(&a).unwrap()));
 
     let out = temp.path().join("out");
     let summary = unpack(File::open(&a).unwrap(), &out, &Limits::default()).unwrap();
@@ -57,10 +54,7 @@ fn the_same_content_gives_the_same_package() {
     assert!(!out.join(".git").exists());
     assert_eq!(permissions(&out.join("bin/run")), 0o700);
     assert_eq!(permissions(&out.join("readme.txt")), 0o644);
-    assert_eq!(
-        fs::read_link(out.join("bin/link")).unwrap(),
-        Path::new("../readme.txt")
-    );
+    assert_eq!(fs::read_link(out.join("bin/link")).unwrap(), Path::new("../readme.txt"));
 }
 
 #[test]
@@ -103,10 +97,7 @@ fn archives_created_by_other_tools_are_accepted() {
 
         unpack(File::open(&archive).unwrap(), &out, &Limits::default()).unwrap();
 
-        let same = Command::new("diff")
-            .args(["-r", "--no-dereference"])
-            .args([&directory, &out])
-            .status();
+        let same = Command::new("diff").args(["-r", "--no-dereference"]).args([&directory, &out]).status();
         assert!(same.unwrap().success(), "{format} {compression}");
         fs::remove_dir_all(out).unwrap();
     }
@@ -150,10 +141,7 @@ fn copied_tree_is_identical_and_independent() {
     copy_tree(&original, &copy, SystemTime::now(), None).unwrap();
 
     assert_eq!(audit(&original), audit(&copy));
-    let mut file = File::options()
-        .append(true)
-        .open(copy.join("readme.txt"))
-        .unwrap();
+    let mut file = File::options().append(true).open(copy.join("readme.txt")).unwrap();
     file.write_all(b"more").unwrap();
     assert_eq!(fs::read(original.join("readme.txt")).unwrap(), b"hello\n");
     assert!(copy_tree(&original, &copy, SystemTime::now(), None).is_err());

@@ -14,15 +14,7 @@ use crate::node::{Node, eventually, instance, is_alive, script, subject};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_turns_a_source_into_a_package_that_runs() {
     let node = Node::started().await;
-    let build = build(
-        &node,
-        &[
-            "echo out",
-            "echo err >&2",
-            "echo foo > prepare.txt",
-            "echo $PM_METADATA",
-        ],
-    );
+    let build = build(&node, &["echo out", "echo err >&2", "echo foo > prepare.txt", "echo $PM_METADATA"]);
 
     node.pacemaker.assign_builds(vec![build]);
     let package = wait_built(&node, 3).await;
@@ -37,45 +29,27 @@ async fn a_build_turns_a_source_into_a_package_that_runs() {
     node.pacemaker.assign_instances(vec![worker]);
     node.wait_for_state(1, InstanceState::Running).await;
     let code = node.instance_directory(1).join("code");
-    assert_eq!(
-        fs::read_to_string(code.join("prepare.txt")).unwrap(),
-        "foo\n"
-    );
-    assert_eq!(
-        fs::read_to_string(code.join("source.txt")).unwrap(),
-        "source"
-    );
+    assert_eq!(fs::read_to_string(code.join("prepare.txt")).unwrap(), "foo\n");
+    assert_eq!(fs::read_to_string(code.join("source.txt")).unwrap(), "source");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_build_whose_directory_cannot_be_removed_succeeds() {
     require(&[need::ROOT]);
     let node = Node::started().await;
-    let build = build(
-        &node,
-        &["mkdir .git; until [ -e mounted ]; do sleep 0.05; done"],
-    );
+    let build = build(&node, &["mkdir .git; until [ -e mounted ]; do sleep 0.05; done"]);
     let code = node.data().join("builds/3/code");
 
     node.pacemaker.assign_builds(vec![build]);
-    eventually(
-        "the build runs",
-        || code.join(".git").exists().then_some(()),
-        String::new,
-    )
-    .await;
+    eventually("the build runs", || code.join(".git").exists().then_some(()), String::new).await;
     // A mount point cannot be removed.
     let disk = SmallDisk::mount(&code.join(".git"), 64 << 10);
     fs::write(code.join("mounted"), "").unwrap();
 
     wait_built(&node, 3).await;
     // The heart has moved it aside. Back in its place, it can be unmounted.
-    let mut leftovers = fs::read_dir(node.data().join("builds"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    let leftover = leftovers
-        .find(|path| path.join("code/.git").exists())
-        .unwrap();
+    let mut leftovers = fs::read_dir(node.data().join("builds")).unwrap().map(|entry| entry.unwrap().path());
+    let leftover = leftovers.find(|path| path.join("code/.git").exists()).unwrap();
     fs::rename(leftover, node.data().join("builds/3")).unwrap();
     drop(disk);
 }
@@ -84,10 +58,7 @@ async fn a_build_whose_directory_cannot_be_removed_succeeds() {
 async fn equal_builds_give_equal_packages() {
     let node = Node::started().await;
     // A build's package keeps the times of its files, and the two builds may not run in the same second.
-    let first = build(
-        &node,
-        &["echo foo > prepare.txt", "touch -d @1 prepare.txt"],
-    );
+    let first = build(&node, &["echo foo > prepare.txt", "touch -d @1 prepare.txt"]);
     let mut second = first.clone();
     second.job = JobId(4);
     node.pacemaker.assign_builds(vec![first, second]);
@@ -132,8 +103,7 @@ async fn a_build_that_is_no_longer_wanted_is_killed() {
     let node = Node::started().await;
     let marker = node.directory.path().join("pid");
     let command = format!("echo $$ > {}", marker.display());
-    node.pacemaker
-        .assign_builds(vec![build(&node, &[&command, "sleep 1000"])]);
+    node.pacemaker.assign_builds(vec![build(&node, &[&command, "sleep 1000"])]);
     let pid = || fs::read_to_string(&marker).ok()?.trim().parse().ok();
     let pid: u32 = eventually("the build runs", pid, String::new).await;
 
@@ -155,12 +125,7 @@ async fn large_output_arrives_complete_and_in_order() {
 
     let expected: String = (1..=200_000).map(|number| format!("{number}\n")).collect();
     let log = node.pacemaker.memory().logs[&JobId(3)].clone();
-    assert!(
-        log == expected.as_bytes(),
-        "{} of {}",
-        log.len(),
-        expected.len()
-    );
+    assert!(log == expected.as_bytes(), "{} of {}", log.len(), expected.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,10 +161,7 @@ async fn build_continues_after_the_heart_is_killed() {
 async fn build_fails_if_its_source_is_missing() {
     let node = Node::started().await;
     let mut build = build(&node, &["true"]);
-    build.source = PackageReference {
-        digest: common::digest::Digest::of(b"absent"),
-        size: 6,
-    };
+    build.source = PackageReference { digest: common::digest::Digest::of(b"absent"), size: 6 };
     node.pacemaker.assign_builds(vec![build]);
 
     assert_eq!(wait_failed(&node, 3).await.code, FailureCode::FetchFailed);
@@ -209,10 +171,7 @@ async fn build_fails_if_its_source_is_missing() {
 async fn downloads_are_cached_for_the_next_build() {
     let node = Node::started().await;
     let cache_path = "\"$XDG_CACHE_HOME/wheel\"";
-    let commands = [
-        &*format!("cat {cache_path} 2> /dev/null || echo none"),
-        &*format!("echo kept > {cache_path}"),
-    ];
+    let commands = [&*format!("cat {cache_path} 2> /dev/null || echo none"), &*format!("echo kept > {cache_path}")];
     for (job, expected) in [(1, "none\n"), (2, "kept\n")] {
         let mut build = build(&node, &commands);
         build.job = JobId(job);
@@ -227,8 +186,7 @@ async fn downloads_are_cached_for_the_next_build() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_directory_is_rebuilt_only_when_its_inputs_change() {
     let node = Node::started().await;
-    let make =
-        "cached made source.txt -- bash -c 'echo installing; mkdir -p made; date +%N > made/when'";
+    let make = "cached made source.txt -- bash -c 'echo installing; mkdir -p made; date +%N > made/when'";
     let mut seen = Vec::new();
     for (job, before) in [(1, "true"), (2, "true"), (3, "echo other > source.txt")] {
         let mut build = build(&node, &[before, make, "cat made/when"]);
@@ -241,9 +199,7 @@ async fn cached_directory_is_rebuilt_only_when_its_inputs_change() {
         seen.push((log.contains("installing"), built_at));
     }
 
-    let [first, second, third] = &seen[..] else {
-        panic!("{seen:?}")
-    };
+    let [first, second, third] = &seen[..] else { panic!("{seen:?}") };
     assert_eq!([first.0, second.0, third.0], [true, false, true]);
     assert!(first.1 == second.1 && first.1 != third.1, "{seen:?}");
 }
@@ -251,48 +207,21 @@ async fn cached_directory_is_rebuilt_only_when_its_inputs_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_build_logs_which_jobs_it_is_waiting_for() {
     let node = Node::started().await;
-    let builds =
-        [(1, "sleep 600"), (14, "sleep 600"), (17, "echo its turn")].map(|(job, command)| {
-            AssignedBuild {
-                job: JobId(job),
-                ..build(&node, &["echo begun", command])
-            }
-        });
-    let log = |job| {
-        String::from_utf8(
-            node.pacemaker
-                .memory()
-                .logs
-                .get(&JobId(job))
-                .cloned()
-                .unwrap_or_default(),
-        )
-        .unwrap()
-    };
+    let builds = [(1, "sleep 600"), (14, "sleep 600"), (17, "echo its turn")]
+        .map(|(job, command)| AssignedBuild { job: JobId(job), ..build(&node, &["echo begun", command]) });
+    let log =
+        |job| String::from_utf8(node.pacemaker.memory().logs.get(&JobId(job)).cloned().unwrap_or_default()).unwrap();
     node.pacemaker.assign_builds(builds[..2].to_vec());
-    eventually(
-        "two builds run",
-        || (log(1) + &log(14) == "begun\nbegun\n").then_some(()),
-        || log(1),
-    )
-    .await;
+    eventually("two builds run", || (log(1) + &log(14) == "begun\nbegun\n").then_some(()), || log(1)).await;
 
     let earlier = b"services\n".to_vec();
     node.pacemaker.memory().logs.insert(JobId(17), earlier);
     node.pacemaker.assign_builds(builds.to_vec());
-    eventually(
-        "the third waits",
-        || log(17).contains("waiting").then_some(()),
-        || log(17),
-    )
-    .await;
+    eventually("the third waits", || log(17).contains("waiting").then_some(()), || log(17)).await;
     node.pacemaker.assign_builds(builds[2..].to_vec());
 
     wait_built(&node, 17).await;
-    assert_eq!(
-        log(17),
-        "services\nwaiting for 2 other builds on its node: jobs 1 and 14\nbegun\nits turn\n"
-    );
+    assert_eq!(log(17), "services\nwaiting for 2 other builds on its node: jobs 1 and 14\nbegun\nits turn\n");
 }
 
 fn build(node: &Node, commands: &[&str]) -> AssignedBuild {
@@ -326,10 +255,7 @@ async fn ends(node: &Node, job: u64) -> BuildState {
         let state = node.pacemaker.build(JobId(job))?;
         (state != BuildState::Running).then_some(state)
     };
-    eventually("the build ends", ended, || {
-        format!("{:?}", node.pacemaker.memory().logs)
-    })
-    .await
+    eventually("the build ends", ended, || format!("{:?}", node.pacemaker.memory().logs)).await
 }
 
 async fn wait_built(node: &Node, job: u64) -> PackageReference {

@@ -27,10 +27,7 @@ impl Logs {
         let address = listener.local_addr().unwrap();
         let routes = node.running().routes.clone();
         tokio::spawn(async move { axum::serve(listener, routes).await });
-        Self {
-            client: reqwest::Client::new(),
-            base: format!("http://{address}/v1/heart/instances"),
-        }
+        Self { client: reqwest::Client::new(), base: format!("http://{address}/v1/heart/instances") }
     }
 
     async fn read(&self, instance: u64, query: &str) -> Option<LogChunk> {
@@ -70,23 +67,14 @@ fn without_time(message: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn exit_is_reported_with_its_code_or_signal() {
     for (commands, message) in [
-        (
-            "exit 1",
-            "the process exited with code 1, and printed nothing",
-        ),
+        ("exit 1", "the process exited with code 1, and printed nothing"),
         ("echo no database; exit 7", "the process exited with code 7"),
-        (
-            "echo; kill -SEGV $$",
-            "the process was killed by SIGSEGV (signal 11), and printed nothing",
-        ),
+        ("echo; kill -SEGV $$", "the process was killed by SIGSEGV (signal 11), and printed nothing"),
         (
             "echo working; kill -9 $$",
             "the process was killed by SIGKILL (signal 9): another program sent the signal, or the machine ran out of memory",
         ),
-        (
-            "echo done",
-            "the process exited with code 0: the command must stay in the foreground",
-        ),
+        ("echo done", "the process exited with code 0: the command must stay in the foreground"),
         (
             "echo working; sh -c 'kill -9 $$'; exit $?",
             "the process exited with code 137: a shell exits like this when SIGKILL ended its command",
@@ -102,12 +90,7 @@ async fn exit_is_reported_with_its_code_or_signal() {
 async fn last_output_is_shown_whatever_it_contains() {
     let long = r#"awk 'BEGIN { printf "{\"fatal\": \"no database\", \"stack\": \""; for (i = 0; i < 900000; i++) printf "at f "; print "\"}" }'; exit 1"#;
     let failure = end_of(long).await;
-    assert!(
-        failure
-            .output_tail
-            .starts_with("{\"fatal\": \"no database\""),
-        "{failure:?}"
-    );
+    assert!(failure.output_tail.starts_with("{\"fatal\": \"no database\""), "{failure:?}");
     assert!(failure.output_tail.len() <= OUTPUT_TAIL_MAX_BYTES);
 
     let failure = end_of("head -c 100000 /dev/urandom; printf '\\nno newline'; exit 1").await;
@@ -147,8 +130,7 @@ async fn shutdown_output_is_readable_after_the_instance_is_removed() {
     let logs = Logs::serve(&node).await;
     let commands = "exec 2>/dev/null; trap 'printf \"job 17 was not finished\"; exit 0' TERM
         echo up; while :; do sleep 0.01; done";
-    node.pacemaker
-        .assign_instances(vec![node.worker(1, commands)]);
+    node.pacemaker.assign_instances(vec![node.worker(1, commands)]);
     node.wait_for_state(1, InstanceState::Running).await;
     let first = logs.read(1, "follow=true").await.unwrap();
     assert_eq!((first.text.as_str(), first.is_end), ("up\n", false));
@@ -158,10 +140,7 @@ async fn shutdown_output_is_readable_after_the_instance_is_removed() {
         let mut next = first.next;
         let mut text = String::new();
         loop {
-            let chunk = logs
-                .read(1, &format!("after={next}&follow=true"))
-                .await
-                .unwrap();
+            let chunk = logs.read(1, &format!("after={next}&follow=true")).await.unwrap();
             text.push_str(&chunk.text);
             next = chunk.next;
             if chunk.is_end {
@@ -178,27 +157,16 @@ async fn shutdown_output_is_readable_after_the_instance_is_removed() {
     let (words, end) = followed.split_once('\n').unwrap();
     assert_eq!(words, "job 17 was not finished");
     assert!(end.starts_with("paasmaker: 20"), "{end}");
-    assert!(
-        end.contains("Z: the process exited with code 0 after "),
-        "{end}"
-    );
+    assert!(end.contains("Z: the process exited with code 0 after "), "{end}");
     assert!(end.ends_with(", as requested\n"), "{end}");
     let full_log = logs.read(1, "tail=100").await.unwrap();
-    assert_eq!(
-        (full_log.text, full_log.is_end),
-        (format!("up\n{followed}"), true)
-    );
+    assert_eq!((full_log.text, full_log.is_end), (format!("up\n{followed}"), true));
 
     node.pacemaker.assign(|assignment| {
         assignment.deleted_applications = vec![ApplicationId(5)];
     });
     let log_dir = node.data().join("logs/5");
-    eventually(
-        "it goes with its application",
-        || (!log_dir.exists()).then_some(()),
-        String::new,
-    )
-    .await;
+    eventually("it goes with its application", || (!log_dir.exists()).then_some(()), String::new).await;
     assert_eq!(logs.read(1, "").await, None);
 }
 
@@ -219,16 +187,9 @@ async fn log_records_every_exit_of_its_instance() {
     let text = logs.read(1, "").await.unwrap().text;
 
     let lines: Vec<&str> = text.lines().take(5).collect();
-    assert_eq!(
-        (lines[0], lines[1], lines[3]),
-        ("startup", "run", "run"),
-        "{text}"
-    );
+    assert_eq!((lines[0], lines[1], lines[3]), ("startup", "run", "run"), "{text}");
     for end in [lines[2], lines[4]] {
-        assert!(
-            end.starts_with("paasmaker: ") && end.contains("exited with code 3"),
-            "{text}"
-        );
+        assert!(end.starts_with("paasmaker: ") && end.contains("exited with code 3"), "{text}");
     }
 }
 
@@ -237,22 +198,15 @@ async fn restarted_instance_reports_why_it_was_restarted() {
     let node = Node::started().await;
     let commands = "if [ -e ../again ]; then exec sleep 1000; fi
         touch ../again; sleep 0.3; echo broken; exit 3";
-    node.pacemaker
-        .assign_instances(vec![node.worker(1, commands)]);
+    node.pacemaker.assign_instances(vec![node.worker(1, commands)]);
 
     let running = || {
         let found = node.pacemaker.instance(InstanceId(1))?;
         (found.state == InstanceState::Running && found.restarts == 1).then_some(found)
     };
-    let failure = eventually("a restart", running, String::new)
-        .await
-        .failure
-        .unwrap();
+    let failure = eventually("a restart", running, String::new).await.failure.unwrap();
 
-    assert_eq!(
-        without_time(&failure.message),
-        "the process exited with code 3"
-    );
+    assert_eq!(without_time(&failure.message), "the process exited with code 3");
     assert_eq!(failure.output_tail, "broken\n");
 }
 
@@ -262,9 +216,7 @@ async fn an_instance_that_never_had_a_process_leaves_no_log() {
     let logs = Logs::serve(&node).await;
     let mut server = node.server(1);
     server.goal = InstanceGoal::Registered;
-    server.runtime.program = Program::Command {
-        launch_command: "true".to_owned(),
-    };
+    server.runtime.program = Program::Command { launch_command: "true".to_owned() };
     node.pacemaker.assign_instances(vec![server]);
     node.wait_for_state(1, InstanceState::Registered).await;
     assert_eq!(logs.read(1, "").await.unwrap().text, "");

@@ -8,11 +8,7 @@ use testing::{need, require};
 fn assert_cases_pass(class: &str) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/debian_packages.py");
 
-    let output = Command::new("python3")
-        .arg(script)
-        .arg(class)
-        .output()
-        .unwrap();
+    let output = Command::new("python3").arg(script).arg(class).output().unwrap();
 
     let report = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{report}");

@@ -55,10 +55,7 @@ async fn wait_cleaned_up(node: &Node, id: u64, before: u64) {
     let partial = node.data().join("packages/partial");
     assert_eq!(fs::read_dir(partial).unwrap().count(), 0);
     let is_free = || (free_bytes(node) + MEGABYTE as u64 > before).then_some(());
-    eventually("the room is free again", is_free, || {
-        free_bytes(node).to_string()
-    })
-    .await;
+    eventually("the room is free again", is_free, || free_bytes(node).to_string()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,8 +100,7 @@ async fn unused_packages_are_evicted_for_a_new_one() {
     let node = &crammed.node;
     for id in 1..=4 {
         let content = id.to_string().repeat(5 * MEGABYTE);
-        node.pacemaker
-            .assign_instances(vec![with_file(node, id, &content)]);
+        node.pacemaker.assign_instances(vec![with_file(node, id, &content)]);
 
         // Tree and copy take 10 of them.
         node.wait_for_state(id, InstanceState::Running).await;
@@ -119,8 +115,7 @@ async fn small_unused_packages_are_evicted_for_a_large_one() {
     let node = &crammed.node;
     for id in 1..=8 {
         let content = id.to_string().repeat(MEGABYTE);
-        node.pacemaker
-            .assign_instances(vec![with_file(node, id, &content)]);
+        node.pacemaker.assign_instances(vec![with_file(node, id, &content)]);
         node.wait_for_state(id, InstanceState::Running).await;
         node.pacemaker.assign_instances(Vec::new());
         node.wait_removed(id).await;
@@ -140,10 +135,7 @@ async fn packages_of_a_deleted_application_are_removed_after_a_restart() {
     for id in [1, 2] {
         let mut server = with_file(&node, id, &id.to_string());
         server.subject.application_id = ApplicationId(id);
-        trees.push(
-            node.data()
-                .join(format!("packages/{}", server.package.digest)),
-        );
+        trees.push(node.data().join(format!("packages/{}", server.package.digest)));
         node.pacemaker.assign_instances(vec![server]);
         node.wait_for_state(id, InstanceState::Running).await;
         node.pacemaker.assign_instances(Vec::new());
@@ -193,10 +185,7 @@ async fn instance_that_fills_tmp_is_restarted_with_its_other_files_and_a_databas
     let report = eventually("the instance runs again", restarted, String::new).await;
     assert!(report.failure.unwrap().message.contains("of files in /tmp"));
     assert!(!filler.exists() && upload.exists() && sorted.exists());
-    assert_eq!(
-        node.pacemaker.instance(InstanceId(1)).unwrap().pid,
-        database.pid
-    );
+    assert_eq!(node.pacemaker.instance(InstanceId(1)).unwrap().pid, database.pid);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -205,8 +194,7 @@ async fn caches_and_the_tmp_of_replaced_instances_are_deleted_without_a_restart(
     let node = &crammed.node;
     let mut replaced = node.worker(1, "exec sleep 1000");
     replaced.goal = InstanceGoal::Registered;
-    node.pacemaker
-        .assign_instances(vec![replaced, node.worker(2, "exec sleep 1000")]);
+    node.pacemaker.assign_instances(vec![replaced, node.worker(2, "exec sleep 1000")]);
     node.wait_for_state(1, InstanceState::Registered).await;
     let before = node.wait_for_state(2, InstanceState::Running).await;
     let old = write_megabytes(node, "instances/1/tmp/old", 5);
@@ -215,11 +203,7 @@ async fn caches_and_the_tmp_of_replaced_instances_are_deleted_without_a_restart(
     let pushed = write_megabytes(node, "cache/7/push/object", 1);
     let parts = heart::disk_parts(&node.data());
     let temporary = DiskPart::Temporary(InstanceId(2));
-    assert!(
-        parts
-            .iter()
-            .any(|(part, bytes)| *part == temporary && *bytes >= 8_000_000)
-    );
+    assert!(parts.iter().any(|(part, bytes)| *part == temporary && *bytes >= 8_000_000));
 
     let free = usize::try_from(free_bytes(node)).unwrap() / MEGABYTE;
     let data = write_megabytes(node, "data/7/files/video", free - 6);
@@ -227,8 +211,5 @@ async fn caches_and_the_tmp_of_replaced_instances_are_deleted_without_a_restart(
     let is_freed = || (!old.exists() && !cached.exists()).then_some(());
     eventually("the space is freed", is_freed, String::new).await;
     assert!(used.exists() && pushed.exists() && data.exists());
-    assert_eq!(
-        node.pacemaker.instance(InstanceId(2)).unwrap().pid,
-        before.pid
-    );
+    assert_eq!(node.pacemaker.instance(InstanceId(2)).unwrap().pid, before.pid);
 }

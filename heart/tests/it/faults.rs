@@ -20,8 +20,7 @@ async fn crash_loops_do_not_disturb_their_neighbours() {
     let bad: Vec<u64> = (11..=20).collect();
     let servers = good.iter().map(|id| node.server(*id));
     let loops = bad.iter().map(|id| node.worker(*id, "exit 1"));
-    node.pacemaker
-        .assign_instances(servers.chain(loops).collect());
+    node.pacemaker.assign_instances(servers.chain(loops).collect());
     let mut before = Vec::new();
     for id in &good {
         before.push(node.wait_for_state(*id, InstanceState::Running).await);
@@ -32,22 +31,12 @@ async fn crash_loops_do_not_disturb_their_neighbours() {
             let found = node.pacemaker.instance(InstanceId(*id))?;
             (found.restarts >= 3).then_some(())
         };
-        eventually("a third restart", third, || {
-            format!("{:?}", node.pacemaker.history(InstanceId(*id)))
-        })
-        .await;
+        eventually("a third restart", third, || format!("{:?}", node.pacemaker.history(InstanceId(*id)))).await;
     }
 
     for running in before {
-        assert_eq!(
-            node.wait_for_state(running.id.0, InstanceState::Running)
-                .await,
-            running
-        );
-        assert_eq!(
-            http_get(running.port.unwrap()),
-            Some(running.pid.unwrap().to_string())
-        );
+        assert_eq!(node.wait_for_state(running.id.0, InstanceState::Running).await, running);
+        assert_eq!(http_get(running.port.unwrap()), Some(running.pid.unwrap().to_string()));
     }
 }
 
@@ -73,15 +62,9 @@ async fn foreign_listener_forces_a_new_port_and_is_not_mistaken_for_the_instance
     let running = node.wait_for_state(1, InstanceState::Running).await;
 
     assert_ne!(running.port, Some(port));
-    assert_eq!(
-        http_get(running.port.unwrap()),
-        Some(running.pid.unwrap().to_string())
-    );
+    assert_eq!(http_get(running.port.unwrap()), Some(running.pid.unwrap().to_string()));
     let history = node.pacemaker.history(InstanceId(1));
-    assert!(
-        history.iter().all(|seen| seen.failure.is_none()),
-        "{history:?}"
-    );
+    assert!(history.iter().all(|seen| seen.failure.is_none()), "{history:?}");
     drop(squatter);
 }
 
@@ -126,8 +109,7 @@ async fn port_is_not_reused_while_its_old_process_is_alive() {
     node.start().await;
     // Its process ignores the stop signal and holds the port until it is killed.
     let mut stubborn = node.server(1);
-    let common::application::Program::Command { launch_command } = &mut stubborn.runtime.program
-    else {
+    let common::application::Program::Command { launch_command } = &mut stubborn.runtime.program else {
         panic!("a command");
     };
     *launch_command = format!("sh -c \"trap '' TERM; {launch_command} & wait\"");
@@ -151,10 +133,7 @@ async fn damaged_package_is_never_installed_and_the_old_release_keeps_running() 
     node.pacemaker.assign_instances(vec![node.server(1)]);
     let old = node.wait_for_state(1, InstanceState::Running).await;
     let good = pack(&[("code.txt", "code"), ("more.txt", &"x".repeat(10_000))]);
-    let reference = PackageReference {
-        digest: Digest::of(&good),
-        size: good.len() as u64,
-    };
+    let reference = PackageReference { digest: Digest::of(&good), size: good.len() as u64 };
 
     let mut id = 2;
     for step in 0..10 {
@@ -166,12 +145,8 @@ async fn damaged_package_is_never_installed_and_the_old_release_keeps_running() 
         for damaged in [flipped, truncated, lengthened] {
             let mut server = node.server(id);
             server.package = reference.clone();
-            node.pacemaker
-                .memory()
-                .packages
-                .insert(reference.digest.clone(), damaged.into());
-            node.pacemaker
-                .assign_instances(vec![node.server(1), server]);
+            node.pacemaker.memory().packages.insert(reference.digest.clone(), damaged.into());
+            node.pacemaker.assign_instances(vec![node.server(1), server]);
             let failed = node.wait_failed(id, FailureCode::PackageDamaged).await;
             let message = failed.failure.unwrap().message;
             assert!(message.contains(reference.digest.as_str()), "{message}");
@@ -181,14 +156,10 @@ async fn damaged_package_is_never_installed_and_the_old_release_keeps_running() 
     }
 
     assert_eq!(node.wait_for_state(1, InstanceState::Running).await, old);
-    node.pacemaker
-        .memory()
-        .packages
-        .insert(reference.digest.clone(), good.into());
+    node.pacemaker.memory().packages.insert(reference.digest.clone(), good.into());
     let mut server = node.server(id);
     server.package = reference;
-    node.pacemaker
-        .assign_instances(vec![node.server(1), server]);
+    node.pacemaker.assign_instances(vec![node.server(1), server]);
     node.wait_for_state(id, InstanceState::Running).await;
 }
 
@@ -238,8 +209,7 @@ async fn full_disk_is_reported_and_partial_files_are_removed() {
     let _small = SmallDisk::mount(&partial, 256 << 10);
     let mut server = node.server(2);
     server.package = node.package(&[("zeros.txt", &"0".repeat(500_000))]);
-    node.pacemaker
-        .assign_instances(vec![node.server(1), server]);
+    node.pacemaker.assign_instances(vec![node.server(1), server]);
 
     let failed = node.wait_failed(2, FailureCode::Disk).await;
 
@@ -315,10 +285,8 @@ async fn cycles_of_start_and_stop_leak_nothing() {
         || format!("{before:?} became {:?}", Resources::now()),
     )
     .await;
-    let remaining: Vec<_> = fs::read_dir(node.data().join("instances"))
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name())
-        .collect();
+    let remaining: Vec<_> =
+        fs::read_dir(node.data().join("instances")).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(remaining, ["1"]);
     node.wait_for_state(1, InstanceState::Running).await;
 }
@@ -339,18 +307,11 @@ impl Resources {
             .unwrap()
             .flat_map(|thread| {
                 let text = fs::read_to_string(thread.unwrap().path().join("children"));
-                let pids: Vec<String> = text
-                    .unwrap_or_default()
-                    .split_whitespace()
-                    .map(ToOwned::to_owned)
-                    .collect();
+                let pids: Vec<String> = text.unwrap_or_default().split_whitespace().map(ToOwned::to_owned).collect();
                 pids
             })
             .collect();
-        let zombies = children
-            .iter()
-            .filter(|pid| !is_alive(pid.parse().unwrap()))
-            .count();
+        let zombies = children.iter().filter(|pid| !is_alive(pid.parse().unwrap())).count();
         Self {
             descriptors: count("/proc/self/fd"),
             threads: count("/proc/self/task"),
@@ -373,9 +334,7 @@ pub(crate) fn random_text(length: usize) -> String {
     let mut state = 42_u64;
     (0..length)
         .map(|_| {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             char::from(b' ' + u8::try_from((state >> 33) % 90).unwrap())
         })
         .collect()

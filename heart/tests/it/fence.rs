@@ -17,8 +17,7 @@ async fn fenced_node(ttl: Span) -> (Node, InstanceReport, InstanceReport) {
     let mut node = Node::new().await;
     (node.fence_exclusive, node.node_ttl) = (true, ttl);
     node.start_process(None);
-    node.pacemaker
-        .assign_instances(vec![exclusive(&node, 1), node.server(2)]);
+    node.pacemaker.assign_instances(vec![exclusive(&node, 1), node.server(2)]);
     let first = node.wait_for_state(1, InstanceState::Running).await;
     let second = node.wait_for_state(2, InstanceState::Running).await;
     (node, first, second)
@@ -74,10 +73,7 @@ async fn older_term_is_still_refused_after_a_heart_restart() {
     });
     node.start_process(None);
     wait_for_polls(&node, 3).await;
-    assert_eq!(
-        node.wait_for_state(1, InstanceState::Running).await,
-        running
-    );
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, running);
 
     node.pacemaker.assign(|assignment| assignment.term = 7);
     node.wait_removed(1).await;
@@ -100,13 +96,9 @@ async fn another_clusters_assignment_is_refused_whatever_its_generation() {
         assignment.instances = Vec::new();
     });
     wait_for_polls(&node, 3).await;
-    assert_eq!(
-        node.wait_for_state(1, InstanceState::Running).await,
-        running
-    );
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, running);
 
-    node.pacemaker
-        .assign(|assignment| assignment.cluster = "ours".to_owned());
+    node.pacemaker.assign(|assignment| assignment.cluster = "ours".to_owned());
     node.wait_removed(1).await;
 }
 
@@ -149,12 +141,7 @@ async fn an_exclusive_instance_ends_by_itself_when_its_heart_is_stopped() {
     let again = eventually("it runs again", again, String::new).await;
     assert_eq!(again.restarts, 0, "it did not crash");
     let history = node.pacemaker.history(first.id);
-    assert!(
-        history
-            .iter()
-            .all(|seen| seen.state != InstanceState::Failed),
-        "{history:?}"
-    );
+    assert!(history.iter().all(|seen| seen.state != InstanceState::Failed), "{history:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -223,8 +210,7 @@ async fn leaderless_pacemaker_does_not_keep_exclusive_instances_running() {
     ends(&first).await;
     let before = node.pacemaker.memory().assignments;
     let worker = node.worker(3, "exec sleep 1000");
-    node.pacemaker
-        .assign(|assignment| assignment.instances.push(worker));
+    node.pacemaker.assign(|assignment| assignment.instances.push(worker));
     let assigned = || (node.pacemaker.memory().assignments > before).then_some(());
     eventually("an assignment is given", assigned, String::new).await;
     let directory = node.instance_directory(3).join("run/process.json");
@@ -246,9 +232,7 @@ async fn leaderless_pacemaker_does_not_keep_exclusive_instances_running() {
 async fn ttl_is_set_by_the_cluster() {
     // By what it was told, this heart would let exclusive instances run for ten minutes.
     let (mut node, first, second) = fenced_node(Span::seconds(600)).await;
-    let generation = node
-        .pacemaker
-        .assign(|assignment| assignment.node_ttl = Span::seconds(1));
+    let generation = node.pacemaker.assign(|assignment| assignment.node_ttl = Span::seconds(1));
     let obeyed = || (node.pacemaker.memory().report.assignment == generation).then_some(());
     eventually("it is obeyed", obeyed, String::new).await;
     node.kill();
@@ -317,10 +301,7 @@ async fn lease_adds_negligible_memory_to_a_shim() {
     };
     let (with_fence, without_fence) = (shim_memory(&first), shim_memory(&second));
 
-    assert!(
-        with_fence <= without_fence + 64,
-        "{with_fence} KiB with a lease, {without_fence} KiB without"
-    );
+    assert!(with_fence <= without_fence + 64, "{with_fence} KiB with a lease, {without_fence} KiB without");
 }
 
 /// The memory that only this process has written. Clean pages are code, and depend on the layout of the program.
@@ -336,8 +317,7 @@ fn private_kibibytes(pid: u32) -> u64 {
 async fn removed_node_stops_its_instances_permanently() {
     let mut node = Node::new().await;
     node.start_process(None);
-    node.pacemaker
-        .assign_instances(vec![node.server(1), node.server(2)]);
+    node.pacemaker.assign_instances(vec![node.server(1), node.server(2)]);
     let first = node.wait_for_state(1, InstanceState::Running).await;
     let second = node.wait_for_state(2, InstanceState::Running).await;
 
@@ -379,8 +359,5 @@ async fn brief_report_that_the_node_was_removed_does_not_stop_instances() {
     let since = Instant::now();
     let is_done = || (since.elapsed() > Duration::from_secs(4)).then_some(());
     eventually("some time has passed", is_done, String::new).await;
-    assert_eq!(
-        node.wait_for_state(1, InstanceState::Running).await,
-        running
-    );
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, running);
 }

@@ -30,16 +30,8 @@ async fn an_assigned_instance_runs_and_an_unassigned_one_leaves_nothing() {
     assert!(!is_alive(pid));
     assert_eq!(http_get(port), None);
     let history = node.pacemaker.history(InstanceId(1));
-    assert!(
-        history
-            .iter()
-            .any(|seen| seen.state == InstanceState::Stopped)
-    );
-    assert!(
-        history
-            .iter()
-            .all(|seen| seen.state != InstanceState::Failed)
-    );
+    assert!(history.iter().any(|seen| seen.state == InstanceState::Stopped));
+    assert!(history.iter().all(|seen| seen.state != InstanceState::Failed));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,12 +62,10 @@ async fn a_registered_instance_waits_on_disk_and_starts_on_its_old_port_again() 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_instance_reuses_the_downloaded_package() {
     let node = Node::started().await;
-    node.pacemaker
-        .assign_instances(vec![node.server(1), node.server(2)]);
+    node.pacemaker.assign_instances(vec![node.server(1), node.server(2)]);
     node.wait_for_state(1, InstanceState::Running).await;
     node.wait_for_state(2, InstanceState::Running).await;
-    node.pacemaker
-        .assign_instances(vec![node.server(1), node.server(2), node.server(3)]);
+    node.pacemaker.assign_instances(vec![node.server(1), node.server(2), node.server(3)]);
     node.wait_for_state(3, InstanceState::Running).await;
 
     let digest = node.server(1).package.digest;
@@ -92,20 +82,13 @@ async fn process_gets_the_environment_that_the_manifest_specifies() {
     let node = Node::started().await;
     let mut worker = node.worker(1, "env > env.txt; exec sleep 1000");
     worker.env = [("WORKERS".to_owned(), "4".to_owned())].into();
-    worker.services = [(
-        "db".to_owned(),
-        Hidden::new(serde_json::json!({"provider": "p"})),
-    )]
-    .into();
+    worker.services = [("db".to_owned(), Hidden::new(serde_json::json!({"provider": "p"})))].into();
     node.pacemaker.assign_instances(vec![worker]);
     node.wait_for_state(1, InstanceState::Running).await;
 
     let text = fs::read_to_string(node.instance_directory(1).join("code/env.txt")).unwrap();
-    let value = |name: &str| {
-        text.lines()
-            .find_map(|line| line.strip_prefix(&format!("{name}=")))
-            .map(ToOwned::to_owned)
-    };
+    let value =
+        |name: &str| text.lines().find_map(|line| line.strip_prefix(&format!("{name}="))).map(ToOwned::to_owned);
 
     assert_eq!(value("PM_INSTANCE").as_deref(), Some("1"));
     assert_eq!(value("PM_INSTANCE_TYPE").as_deref(), Some("web"));
@@ -162,10 +145,7 @@ async fn failing_startup_command_reports_the_reason_and_prevents_the_launch() {
     assert_eq!(failed.pid, None);
     assert!(failure.message.contains("code 2"), "{failure:?}");
     assert!(failure.output_tail.starts_with("first\n"), "{failure:?}");
-    assert!(
-        failure.output_tail.contains("ls /absent/file"),
-        "{failure:?}"
-    );
+    assert!(failure.output_tail.contains("ls /absent/file"), "{failure:?}");
     assert!(!failure.output_tail.contains("never"));
 
     node.pacemaker.assign_instances(Vec::new());
@@ -192,9 +172,7 @@ async fn startup_commands_that_are_no_longer_wanted_are_killed() {
 async fn a_program_that_does_not_exist_is_a_launch_failure() {
     let node = Node::started().await;
     let mut server = node.server(1);
-    server.runtime.program = Program::Command {
-        launch_command: "/absent/program %(port)d".to_owned(),
-    };
+    server.runtime.program = Program::Command { launch_command: "/absent/program %(port)d".to_owned() };
     node.pacemaker.assign_instances(vec![server]);
 
     let failed = node.wait_failed(1, FailureCode::LaunchFailed).await;
@@ -214,10 +192,7 @@ async fn process_that_exits_immediately_fails_with_its_last_output() {
 
     let failure = failed.failure.unwrap();
     let message = &failure.message;
-    assert!(
-        message.starts_with("the process exited with code 7 after "),
-        "{message}"
-    );
+    assert!(message.starts_with("the process exited with code 7 after "), "{message}");
     assert_eq!(failure.output_tail, "starting\nbroken\n");
 }
 
@@ -253,10 +228,7 @@ async fn an_instance_runs_only_once_its_health_path_answers() {
 
     let failed = node.wait_failed(1, FailureCode::Unhealthy).await;
     let message = failed.failure.unwrap().message;
-    assert!(
-        message.contains("/up answered with status 503"),
-        "{message}"
-    );
+    assert!(message.contains("/up answered with status 503"), "{message}");
 
     fs::write(node.instance_directory(1).join("code/healthy"), "").unwrap();
     node.wait_for_state(1, InstanceState::Running).await;
@@ -274,10 +246,7 @@ async fn standalone_process_must_stay_up_to_count_as_running() {
     let running = node.wait_for_state(2, InstanceState::Running).await;
 
     let message = failed.failure.unwrap().message;
-    assert!(
-        message.starts_with("the process exited with code 0 after "),
-        "{message}"
-    );
+    assert!(message.starts_with("the process exited with code 0 after "), "{message}");
     assert_eq!(running.port, None);
 }
 
@@ -298,8 +267,7 @@ async fn a_process_that_ignores_the_stop_signal_is_killed_after_the_grace() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_manifests_stop_signal_is_sent() {
     let node = Node::started().await;
-    let script =
-        "trap 'echo hangup > ../signal; exit 0' HUP; echo up; while :; do sleep 0.01; done";
+    let script = "trap 'echo hangup > ../signal; exit 0' HUP; echo up; while :; do sleep 0.01; done";
     let mut worker = node.worker(1, script);
     worker.stop.signal = StopSignal::Hup;
     node.pacemaker.assign_instances(vec![worker.clone()]);
@@ -319,9 +287,7 @@ async fn a_static_site_is_served_by_the_platform_itself() {
     let mut site = node.server(1);
     site.package = node.package(&[("public/index.html", "<h1>hello</h1>")]);
     site.runtime.plugin = PluginName::parse(runtime::STATIC).unwrap();
-    site.runtime.program = Program::Static {
-        document_root: "public".to_owned(),
-    };
+    site.runtime.program = Program::Static { document_root: "public".to_owned() };
     node.pacemaker.assign_instances(vec![site]);
 
     let running = node.wait_for_state(1, InstanceState::Running).await;
@@ -339,10 +305,7 @@ async fn only_authorized_clients_can_read_output_from_the_node() {
     node.pacemaker.assign_instances(vec![worker]);
     node.wait_for_state(1, InstanceState::Running).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let base = format!(
-        "http://{}/v1/heart/instances",
-        listener.local_addr().unwrap()
-    );
+    let base = format!("http://{}/v1/heart/instances", listener.local_addr().unwrap());
     let routes = node.running().routes.clone();
     tokio::spawn(async move { axum::serve(listener, routes).await });
     let client = reqwest::Client::new();
@@ -386,10 +349,7 @@ async fn metrics_count_instances_by_state() {
 
     let text = (node.running().metrics)(Names::Hidden);
 
-    assert!(
-        text.contains("pm_heart_instances{state=\"running\"} 1"),
-        "{text}"
-    );
+    assert!(text.contains("pm_heart_instances{state=\"running\"} 1"), "{text}");
     assert!(text.contains("pm_heart_spawn_seconds_count 1"), "{text}");
 }
 

@@ -38,13 +38,8 @@ http.server.HTTPServer(("", int(os.environ["PORT"])), Strict).serve_forever()
 /// A server that listens on these addresses.
 fn server_at(node: &Node, id: u64, addresses: &str) -> AssignedInstance {
     let mut server = node.server(id);
-    let command = format!(
-        "{} serve {addresses} %(port)d",
-        program("fixture").display()
-    );
-    server.runtime.program = common::application::Program::Command {
-        launch_command: command,
-    };
+    let command = format!("{} serve {addresses} %(port)d", program("fixture").display());
+    server.runtime.program = common::application::Program::Command { launch_command: command };
     server.start_timeout = Span::seconds(600);
     server
 }
@@ -53,8 +48,7 @@ fn server_at(node: &Node, id: u64, addresses: &str) -> AssignedInstance {
 async fn unreachable_server_fails_fast_with_advice_on_what_to_bind() {
     let node = Node::started().await;
     let started = Instant::now();
-    node.pacemaker
-        .assign_instances(vec![server_at(&node, 1, "::1")]);
+    node.pacemaker.assign_instances(vec![server_at(&node, 1, "::1")]);
 
     let failed = node.wait_failed(1, FailureCode::NotListening).await;
 
@@ -62,11 +56,7 @@ async fn unreachable_server_fails_fast_with_advice_on_what_to_bind() {
     assert!(started.elapsed() < Duration::from_secs(60));
     let port = failed.port.unwrap();
     let message = failed.failure.unwrap().message;
-    for part in [
-        format!("only on [::1]:{port}"),
-        format!("127.0.0.1:{port}"),
-        "bind 0.0.0.0".to_owned(),
-    ] {
+    for part in [format!("only on [::1]:{port}"), format!("127.0.0.1:{port}"), "bind 0.0.0.0".to_owned()] {
         assert!(message.contains(&part), "{part} is missing in {message}");
     }
     // The report has no PID if the process has ended already.
@@ -77,10 +67,7 @@ async fn unreachable_server_fails_fast_with_advice_on_what_to_bind() {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_reachable_address_is_enough() {
     let node = Node::started().await;
-    node.pacemaker.assign_instances(vec![
-        server_at(&node, 1, "::1 127.0.0.1"),
-        server_at(&node, 2, "::"),
-    ]);
+    node.pacemaker.assign_instances(vec![server_at(&node, 1, "::1 127.0.0.1"), server_at(&node, 2, "::")]);
 
     node.wait_for_state(1, InstanceState::Running).await;
     node.wait_for_state(2, InstanceState::Running).await;
@@ -90,13 +77,10 @@ async fn one_reachable_address_is_enough() {
 async fn listen_address_is_checked_again_after_a_crash() {
     let node = Node::started().await;
     let fixture = program("fixture");
-    let script = format!(
-        "[ -e again ] && exec {0} serve ::1 $PORT; touch again; exec {0} serve $PORT",
-        fixture.display()
-    );
+    let script =
+        format!("[ -e again ] && exec {0} serve ::1 $PORT; touch again; exec {0} serve $PORT", fixture.display());
     let package = node.package(&[("start.sh", &script)]);
-    node.pacemaker
-        .assign_instances(vec![instance(1, package, "sh start.sh")]);
+    node.pacemaker.assign_instances(vec![instance(1, package, "sh start.sh")]);
     let running = node.wait_for_state(1, InstanceState::Running).await;
 
     let pid = Pid::from_raw(i32::try_from(running.pid.unwrap()).unwrap()).unwrap();
@@ -110,8 +94,7 @@ async fn adopted_instance_is_not_failed_for_its_listen_address() {
     let mut node = Node::new().await;
     node.instance_address = "::1".parse().unwrap();
     node.start().await;
-    node.pacemaker
-        .assign_instances(vec![server_at(&node, 1, "::1")]);
+    node.pacemaker.assign_instances(vec![server_at(&node, 1, "::1")]);
     let before = node.wait_for_state(1, InstanceState::Running).await;
 
     node.stop().await;
@@ -138,10 +121,7 @@ async fn instance_bound_only_to_the_old_machine_address_is_restarted() {
 
     let failed = node.wait_failed(2, FailureCode::NotListening).await;
     let message = failed.failure.unwrap().message;
-    assert!(
-        message.contains("requests arrive at 127.0.0.2"),
-        "{message}"
-    );
+    assert!(message.contains("requests arrive at 127.0.0.2"), "{message}");
     assert_eq!(node.wait_for_state(1, InstanceState::Running).await, before);
 }
 
@@ -149,8 +129,7 @@ async fn instance_bound_only_to_the_old_machine_address_is_restarted() {
 async fn the_start_check_makes_no_connection_of_its_own() {
     let node = Node::started().await;
     let package = node.package(&[("server.py", FRAGILE_SERVER)]);
-    node.pacemaker
-        .assign_instances(vec![instance(1, package, "python3 server.py")]);
+    node.pacemaker.assign_instances(vec![instance(1, package, "python3 server.py")]);
 
     let running = node.wait_for_state(1, InstanceState::Running).await;
 

@@ -13,8 +13,7 @@ use common::application::{Limits, Program, RuntimeSpec, ShellScript, StopSpec};
 use common::assignment::{AssignedInstance, InstanceReport, PackageReference, Subject};
 use common::digest::Digest;
 use common::id::{
-    ApplicationId, ApplicationName, InstanceId, InstanceTypeName, PluginName, VersionId,
-    VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, InstanceId, InstanceTypeName, PluginName, VersionId, VersionNumber, WorkspaceStub,
 };
 use common::instance::{FailureCode, InstanceGoal, InstanceState};
 use common::time::Span;
@@ -79,10 +78,7 @@ impl Node {
 
     pub(crate) fn config(&self) -> Config {
         let others = self.others.iter();
-        let endpoints: Vec<String> = std::iter::once(&self.pacemaker)
-            .chain(others)
-            .map(Pacemaker::url)
-            .collect();
+        let endpoints: Vec<String> = std::iter::once(&self.pacemaker).chain(others).map(Pacemaker::url).collect();
         let client = Client::new(&endpoints, "token").unwrap();
         let mut config = Config::new(NODE, self.data(), program("shim"), client);
         config.ports = self.ports.clone();
@@ -148,12 +144,7 @@ impl Node {
         });
         let file = self.directory.path().join("told.json");
         fs::write(&file, options.to_string()).unwrap();
-        let child = Command::new(program("fixture"))
-            .arg("heart")
-            .arg(file)
-            .stdin(Stdio::null())
-            .spawn()
-            .unwrap();
+        let child = Command::new(program("fixture")).arg("heart").arg(file).stdin(Stdio::null()).spawn().unwrap();
         self.heart = Some(Heart::Process(child));
     }
 
@@ -221,12 +212,7 @@ impl Node {
             self.pacemaker
                 .history(InstanceId(id))
                 .into_iter()
-                .find(|report| {
-                    report
-                        .failure
-                        .as_ref()
-                        .is_some_and(|found| found.code == code)
-                })
+                .find(|report| report.failure.as_ref().is_some_and(|found| found.code == code))
         };
         eventually(&format!("instance {id} fails: {code:?}"), what, || {
             format!("{:?}", self.pacemaker.history(InstanceId(id)))
@@ -240,10 +226,8 @@ impl Node {
             let is_reported = self.pacemaker.instance(InstanceId(id)).is_some();
             (!is_reported && !self.instance_directory(id).exists()).then_some(())
         };
-        eventually(&format!("instance {id} is gone"), what, || {
-            format!("{:?}", self.pacemaker.history(InstanceId(id)))
-        })
-        .await;
+        eventually(&format!("instance {id} is gone"), what, || format!("{:?}", self.pacemaker.history(InstanceId(id))))
+            .await;
     }
 }
 
@@ -265,10 +249,7 @@ impl Drop for Node {
             None => {}
         }
         // What a test has left running would outlive it otherwise.
-        for directory in fs::read_dir(self.data().join("instances"))
-            .into_iter()
-            .flatten()
-        {
+        for directory in fs::read_dir(self.data().join("instances")).into_iter().flatten() {
             let Ok(directory) = directory else { continue };
             let id = directory.file_name().to_string_lossy().parse();
             for run in ["run", "startup"] {
@@ -282,11 +263,7 @@ impl Drop for Node {
 }
 
 /// Waits for a level: until `what` has something.
-pub(crate) async fn eventually<T>(
-    name: &str,
-    mut what: impl FnMut() -> Option<T>,
-    diagnose: impl Fn() -> String,
-) -> T {
+pub(crate) async fn eventually<T>(name: &str, mut what: impl FnMut() -> Option<T>, diagnose: impl Fn() -> String) -> T {
     let deadline = Instant::now() + TIMEOUT;
     let mut ticker = tokio::time::interval(Duration::from_millis(2));
     loop {
@@ -294,28 +271,15 @@ pub(crate) async fn eventually<T>(
         if let Some(found) = what() {
             return found;
         }
-        assert!(
-            Instant::now() < deadline,
-            "not in time: {name}: {}",
-            diagnose()
-        );
+        assert!(Instant::now() < deadline, "not in time: {name}: {}", diagnose());
     }
 }
 
 /// A program among the examples of this crate.
 pub(crate) fn program(name: &str) -> PathBuf {
     let tests = std::env::current_exe().unwrap();
-    let path = tests
-        .parent()
-        .and_then(Path::parent)
-        .unwrap()
-        .join("examples")
-        .join(name);
-    assert!(
-        path.exists(),
-        "{} is missing: build the examples",
-        path.display()
-    );
+    let path = tests.parent().and_then(Path::parent).unwrap().join("examples").join(name);
+    assert!(path.exists(), "{} is missing: build the examples", path.display());
     path
 }
 
@@ -348,9 +312,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         runtime: RuntimeSpec {
             plugin: PluginName::parse("paasmaker.runtime.shell").unwrap(),
             version: "1".to_owned(),
-            program: Program::Command {
-                launch_command: command.to_owned(),
-            },
+            program: Program::Command { launch_command: command.to_owned() },
             tools: Vec::new(),
         },
         startup: Vec::new(),
@@ -367,10 +329,7 @@ pub(crate) fn instance(id: u64, package: PackageReference, command: &str) -> Ass
         keep: None,
         limits: Limits::default(),
         health: None,
-        stop: StopSpec {
-            grace: Span::seconds(5),
-            ..StopSpec::default()
-        },
+        stop: StopSpec { grace: Span::seconds(5), ..StopSpec::default() },
         start_timeout: Span::seconds(20),
         standalone_wait: Span::seconds(1),
         directory: None,
@@ -399,17 +358,13 @@ pub(crate) fn subject() -> Subject {
 
 /// One script of these commands.
 pub(crate) fn script(commands: &[&str]) -> ShellScript {
-    ShellScript {
-        commands: commands.iter().map(|line| (*line).to_owned()).collect(),
-    }
+    ShellScript { commands: commands.iter().map(|line| (*line).to_owned()).collect() }
 }
 
 /// The body of `GET /` on a port of this machine; `None` when nobody answers.
 pub(crate) fn http_get(port: u16) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
-    stream
-        .write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-        .ok()?;
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;
     Some(answer.split_once("\r\n\r\n")?.1.to_owned())
@@ -417,9 +372,6 @@ pub(crate) fn http_get(port: u16) -> Option<String> {
 
 /// True while a process with this id exists and is no zombie.
 pub(crate) fn is_alive(pid: u32) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
-        !stat
-            .rsplit_once(')')
-            .is_some_and(|(_, rest)| rest.starts_with(" Z"))
-    })
+    fs::read_to_string(format!("/proc/{pid}/stat"))
+        .is_ok_and(|stat| !stat.rsplit_once(')').is_some_and(|(_, rest)| rest.starts_with(" Z")))
 }

@@ -15,8 +15,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use common::api::{LOG_OFFSET, UPLOAD_OFFSET, jobs, nodes, packages};
 use common::assignment::{
-    AssignedBuild, AssignedInstance, Assignment, BuildState, HeartReport, InstanceReport,
-    PackageReference, Report,
+    AssignedBuild, AssignedInstance, Assignment, BuildState, HeartReport, InstanceReport, PackageReference, Report,
 };
 use common::digest::Digest;
 use common::id::{Generation, InstanceId, JobId, NodeId};
@@ -79,9 +78,7 @@ pub(crate) struct Memory {
 
 impl Pacemaker {
     pub(crate) async fn start() -> Self {
-        let listener = TcpListener::bind(testing::reserved_address())
-            .await
-            .unwrap();
+        let listener = TcpListener::bind(testing::reserved_address()).await.unwrap();
         let address = listener.local_addr().unwrap();
         let empty = Assignment {
             cluster: String::new(),
@@ -102,21 +99,14 @@ impl Pacemaker {
             removed: watch::Sender::new(false),
             memory: Mutex::default(),
         });
-        let pacemaker = Self {
-            shared,
-            address,
-            serving: Arc::default(),
-            hanging: Arc::default(),
-        };
+        let pacemaker = Self { shared, address, serving: Arc::default(), hanging: Arc::default() };
         pacemaker.serve(listener);
         pacemaker
     }
 
     /// Another pacemaker of the same cluster, with an address and troubles of its own.
     pub(crate) async fn start_peer(&self) -> Self {
-        let listener = TcpListener::bind(testing::reserved_address())
-            .await
-            .unwrap();
+        let listener = TcpListener::bind(testing::reserved_address()).await.unwrap();
         let pacemaker = Self {
             shared: Arc::clone(&self.shared),
             address: listener.local_addr().unwrap(),
@@ -192,13 +182,8 @@ impl Pacemaker {
 
     /// Takes a package into the store.
     pub(crate) fn store(&self, bytes: Vec<u8>) -> PackageReference {
-        let reference = PackageReference {
-            digest: Digest::of(&bytes),
-            size: bytes.len() as u64,
-        };
-        self.memory()
-            .packages
-            .insert(reference.digest.clone(), bytes.into());
+        let reference = PackageReference { digest: Digest::of(&bytes), size: bytes.len() as u64 };
+        self.memory().packages.insert(reference.digest.clone(), bytes.into());
         reference
     }
 
@@ -213,9 +198,7 @@ impl Pacemaker {
     pub(crate) fn build(&self, job: JobId) -> Option<BuildState> {
         let memory = self.memory();
         let mut builds = memory.report.builds.iter();
-        builds
-            .find(|report| report.job == job)
-            .map(|report| report.state.clone())
+        builds.find(|report| report.job == job).map(|report| report.state.clone())
     }
 
     /// The states that an instance has been reported in, without repetitions.
@@ -227,15 +210,9 @@ impl Pacemaker {
         let router = Router::new()
             .route(nodes::ASSIGNMENT.path, get(watch_assignment))
             .route(nodes::REPORT.path, post(receive_report))
-            .route(
-                packages::DOWNLOAD.path,
-                get(download).head(look_up).put(upload),
-            )
+            .route(packages::DOWNLOAD.path, get(download).head(look_up).put(upload))
             .route(jobs::LOG.path, post(append_log))
-            .layer(from_fn_with_state(
-                Arc::clone(&self.hanging),
-                wait_while_hanging,
-            ))
+            .layer(from_fn_with_state(Arc::clone(&self.hanging), wait_while_hanging))
             .with_state(Arc::clone(&self.shared));
         let serving = self.serving.lock().unwrap().clone();
         tokio::spawn(async move {
@@ -250,8 +227,7 @@ impl Pacemaker {
                 let serving = serving.clone();
                 tokio::spawn(async move {
                     let stream = hyper_util::rt::TokioIo::new(stream);
-                    let connection = hyper::server::conn::http1::Builder::new()
-                        .serve_connection(stream, service);
+                    let connection = hyper::server::conn::http1::Builder::new().serve_connection(stream, service);
                     tokio::select! {
                         () = serving.cancelled() => {}
                         result = connection => drop(result),
@@ -263,11 +239,7 @@ impl Pacemaker {
 }
 
 /// Lets nothing in and nothing out while the pacemaker hangs.
-async fn wait_while_hanging(
-    State(hanging): State<Arc<watch::Sender<bool>>>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn wait_while_hanging(State(hanging): State<Arc<watch::Sender<bool>>>, request: Request, next: Next) -> Response {
     let mut level = hanging.subscribe();
     level.wait_for(|hangs| !hangs).await.unwrap();
     let answer = next.run(request).await;
@@ -280,10 +252,7 @@ struct After {
     after: u64,
 }
 
-async fn watch_assignment(
-    State(shared): State<Arc<Shared>>,
-    Query(query): Query<After>,
-) -> Response {
+async fn watch_assignment(State(shared): State<Arc<Shared>>, Query(query): Query<After>) -> Response {
     let mut assignment = shared.assignment.subscribe();
     let mut removed = shared.removed.subscribe();
     let newer = assignment.wait_for(|assignment| assignment.generation.0 > query.after);
@@ -314,10 +283,7 @@ fn removal(shared: &Shared) -> Response {
     (StatusCode::FORBIDDEN, axum::Json(problem)).into_response()
 }
 
-async fn receive_report(
-    State(shared): State<Arc<Shared>>,
-    axum::Json(report): axum::Json<Report>,
-) -> StatusCode {
+async fn receive_report(State(shared): State<Arc<Shared>>, axum::Json(report): axum::Json<Report>) -> StatusCode {
     let mut memory = shared.memory.lock().unwrap();
     if memory.is_leaderless {
         return StatusCode::SERVICE_UNAVAILABLE;
@@ -335,19 +301,13 @@ async fn receive_report(
     memory.cluster = report.cluster;
     memory.reports += 1;
     let now = Instant::now();
-    let gap = memory
-        .last_contact
-        .map_or(Duration::ZERO, |last_contact| now - last_contact);
+    let gap = memory.last_contact.map_or(Duration::ZERO, |last_contact| now - last_contact);
     memory.longest_gap = memory.longest_gap.max(gap);
     memory.last_contact = Some(now);
     StatusCode::NO_CONTENT
 }
 
-async fn download(
-    State(shared): State<Arc<Shared>>,
-    Path(digest): Path<Digest>,
-    headers: HeaderMap,
-) -> Response {
+async fn download(State(shared): State<Arc<Shared>>, Path(digest): Path<Digest>, headers: HeaderMap) -> Response {
     let mut memory = shared.memory.lock().unwrap();
     let Some(bytes) = memory.packages.get(&digest).cloned() else {
         return StatusCode::NOT_FOUND.into_response();
@@ -355,13 +315,7 @@ async fn download(
     *memory.downloads.entry(digest).or_default() += 1;
     let offset: usize = headers
         .get(header::RANGE)
-        .and_then(|range| {
-            range
-                .to_str()
-                .ok()?
-                .strip_prefix("bytes=")?
-                .strip_suffix('-')
-        })
+        .and_then(|range| range.to_str().ok()?.strip_prefix("bytes=")?.strip_suffix('-'))
         .and_then(|text| text.parse().ok())
         .unwrap_or(0);
     let rest = bytes.slice(offset.min(bytes.len())..);
@@ -383,11 +337,7 @@ async fn look_up(State(shared): State<Arc<Shared>>, Path(digest): Path<Digest>) 
     }
 }
 
-async fn upload(
-    State(shared): State<Arc<Shared>>,
-    Path(digest): Path<Digest>,
-    bytes: Bytes,
-) -> StatusCode {
+async fn upload(State(shared): State<Arc<Shared>>, Path(digest): Path<Digest>, bytes: Bytes) -> StatusCode {
     if Digest::of(&bytes) != digest {
         return StatusCode::UNPROCESSABLE_ENTITY;
     }
@@ -412,10 +362,6 @@ async fn append_log(
     if is_next {
         log.extend_from_slice(&bytes);
     }
-    let status = if is_next {
-        StatusCode::NO_CONTENT
-    } else {
-        StatusCode::CONFLICT
-    };
+    let status = if is_next { StatusCode::NO_CONTENT } else { StatusCode::CONFLICT };
     (status, [(LOG_OFFSET, log.len().to_string())]).into_response()
 }

@@ -16,10 +16,8 @@ use crate::node::{Node, eventually, http_get, is_alive, script};
 async fn killed_heart_adopts_its_processes_after_restarting() {
     let mut node = Node::new().await;
     node.start_process(None);
-    let instances: Vec<AssignedInstance> = (1..=3)
-        .map(|id| node.server(id))
-        .chain([node.worker(4, "exec sleep 1000")])
-        .collect();
+    let instances: Vec<AssignedInstance> =
+        (1..=3).map(|id| node.server(id)).chain([node.worker(4, "exec sleep 1000")]).collect();
     node.pacemaker.assign_instances(instances);
     let mut before = Vec::new();
     for id in 1..=4 {
@@ -39,9 +37,7 @@ async fn killed_heart_adopts_its_processes_after_restarting() {
     let adopted = || (node.pacemaker.memory().report.incarnation != 0).then_some(());
     eventually("a report", adopted, String::new).await;
     for running in &before {
-        let again = node
-            .wait_for_state(running.id.0, InstanceState::Running)
-            .await;
+        let again = node.wait_for_state(running.id.0, InstanceState::Running).await;
         assert_eq!(again, *running);
         // Not for a moment did it look otherwise, or routers would have been told.
         assert_eq!(node.pacemaker.history(running.id), [again]);
@@ -59,20 +55,14 @@ async fn killed_heart_adopts_its_processes_after_restarting() {
 async fn heart_without_a_pacemaker_follows_its_last_assignment() {
     let mut node = Node::new().await;
     node.start_process(None);
-    node.pacemaker
-        .assign_instances(vec![node.server(1), node.server(2)]);
+    node.pacemaker.assign_instances(vec![node.server(1), node.server(2)]);
     let first = node.wait_for_state(1, InstanceState::Running).await;
     let second = node.wait_for_state(2, InstanceState::Running).await;
 
     node.pacemaker.stop();
     node.kill();
     kill(first.pid.unwrap());
-    eventually(
-        "its end",
-        || (!is_alive(first.pid.unwrap())).then_some(()),
-        String::new,
-    )
-    .await;
+    eventually("its end", || (!is_alive(first.pid.unwrap())).then_some(()), String::new).await;
     node.start_process(None);
 
     let port = first.port.unwrap();
@@ -82,12 +72,7 @@ async fn heart_without_a_pacemaker_follows_its_last_assignment() {
 
     // It is restarted in place too, again and again.
     kill(answer.parse().unwrap());
-    eventually(
-        "another process",
-        || http_get(port).filter(|other| *other != answer),
-        String::new,
-    )
-    .await;
+    eventually("another process", || http_get(port).filter(|other| *other != answer), String::new).await;
 
     node.pacemaker.restart().await;
     let counted = || {
@@ -101,10 +86,7 @@ async fn heart_without_a_pacemaker_follows_its_last_assignment() {
 async fn process_that_exited_while_the_heart_was_down_is_reported_and_restarted() {
     let mut node = Node::new().await;
     node.start_process(None);
-    let worker = node.worker(
-        1,
-        "echo alive; while [ ! -e ../end ]; do sleep 0.01; done; exit 3",
-    );
+    let worker = node.worker(1, "echo alive; while [ ! -e ../end ]; do sleep 0.01; done; exit 3");
     node.pacemaker.assign_instances(vec![worker]);
     let running = node.wait_for_state(1, InstanceState::Running).await;
 
@@ -128,25 +110,16 @@ async fn process_that_exited_while_the_heart_was_down_is_reported_and_restarted(
 async fn unrelated_process_with_the_same_pid_is_neither_adopted_nor_signalled() {
     let mut node = Node::new().await;
     node.start_process(None);
-    node.pacemaker
-        .assign_instances(vec![node.worker(1, "exec sleep 1000")]);
+    node.pacemaker.assign_instances(vec![node.worker(1, "exec sleep 1000")]);
     let running = node.wait_for_state(1, InstanceState::Running).await;
     node.kill();
     let run = node.instance_directory(1).join("run");
     let record = ProcessRecord::read(&run).unwrap().unwrap();
     kill(record.shim.pid);
-    eventually(
-        "its end",
-        || (!is_alive(running.pid.unwrap())).then_some(()),
-        String::new,
-    )
-    .await;
+    eventually("its end", || (!is_alive(running.pid.unwrap())).then_some(()), String::new).await;
 
     // Somebody else has both numbers today.
-    let mut unrelated = std::process::Command::new("sleep")
-        .arg("1000")
-        .spawn()
-        .unwrap();
+    let mut unrelated = std::process::Command::new("sleep").arg("1000").spawn().unwrap();
     let mut reused = record;
     reused.shim.pid = unrelated.id();
     reused.application.pid = unrelated.id();
@@ -207,8 +180,7 @@ async fn failed_assignment_write_is_retried_later() {
         let placed = || fs::create_dir(obstacle).ok();
         eventually("the obstacle is in place", placed, String::new).await;
     }
-    node.pacemaker
-        .assign_instances(vec![node.worker(1, "exec sleep 1000")]);
+    node.pacemaker.assign_instances(vec![node.worker(1, "exec sleep 1000")]);
     node.wait_for_state(1, InstanceState::Running).await;
 
     // It is sealed, and longer with an instance.
@@ -227,23 +199,13 @@ async fn failed_assignment_write_is_retried_later() {
 async fn leftover_files_are_removed() {
     let mut node = Node::new().await;
     let data = node.data();
-    for path in [
-        "instances/77/code",
-        "instances/odd",
-        "builds/5/code",
-        "packages/partial/x.tree",
-    ] {
+    for path in ["instances/77/code", "instances/odd", "builds/5/code", "packages/partial/x.tree"] {
         fs::create_dir_all(data.join(path)).unwrap();
     }
 
     node.start().await;
 
-    for path in [
-        "instances/77",
-        "instances/odd",
-        "builds/5",
-        "packages/partial/x.tree",
-    ] {
+    for path in ["instances/77", "instances/odd", "builds/5", "packages/partial/x.tree"] {
         assert!(!data.join(path).exists(), "{path}");
     }
 }
@@ -251,8 +213,7 @@ async fn leftover_files_are_removed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn process_missing_from_the_journal_is_killed() {
     let mut node = Node::started().await;
-    node.pacemaker
-        .assign_instances(vec![node.worker(1, "exec sleep 1000")]);
+    node.pacemaker.assign_instances(vec![node.worker(1, "exec sleep 1000")]);
     let running = node.wait_for_state(1, InstanceState::Running).await;
     node.stop().await;
     assert!(is_alive(running.pid.unwrap()));
@@ -283,10 +244,7 @@ async fn stale_assignment_is_ignored() {
     node.wait_for_state(2, InstanceState::Running).await;
 
     assert_eq!(node.pacemaker.memory().report.assignment, generation);
-    assert_eq!(
-        node.wait_for_state(1, InstanceState::Running).await,
-        running
-    );
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, running);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,8 +264,7 @@ async fn an_exclusive_instance_is_stopped_when_the_node_is_cut_off() {
     let mut exclusive = node.worker(1, "exec sleep 1000");
     exclusive.exclusive = true;
     exclusive.stop.grace = Span::seconds(30);
-    node.pacemaker
-        .assign_instances(vec![exclusive, node.worker(2, "exec sleep 1000")]);
+    node.pacemaker.assign_instances(vec![exclusive, node.worker(2, "exec sleep 1000")]);
     let exclusive = node.wait_for_state(1, InstanceState::Running).await;
     let other = node.wait_for_state(2, InstanceState::Running).await;
 
@@ -338,19 +295,11 @@ async fn a_lone_node_never_stops_its_exclusive_instances() {
     node.pacemaker.stop();
     // Three times the TTL of one second.
     let started = std::time::Instant::now();
-    eventually(
-        "time",
-        || (started.elapsed().as_secs() >= 3).then_some(()),
-        String::new,
-    )
-    .await;
+    eventually("time", || (started.elapsed().as_secs() >= 3).then_some(()), String::new).await;
 
     assert!(is_alive(running.pid.unwrap()));
     node.pacemaker.restart().await;
-    assert_eq!(
-        node.wait_for_state(1, InstanceState::Running).await,
-        running
-    );
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await, running);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -456,15 +405,8 @@ mod full {
                 node.wait_removed(1).await;
             } else {
                 let running = node.wait_for_state(1, InstanceState::Running).await;
-                assert_eq!(
-                    processes_in(&node.instance_directory(1).join("code")),
-                    [running.pid.unwrap()],
-                    "{name}"
-                );
-                assert_eq!(
-                    http_get(running.port.unwrap()),
-                    Some(running.pid.unwrap().to_string())
-                );
+                assert_eq!(processes_in(&node.instance_directory(1).join("code")), [running.pid.unwrap()], "{name}");
+                assert_eq!(http_get(running.port.unwrap()), Some(running.pid.unwrap().to_string()));
                 assert!(!node.instance_directory(1).join("code.partial").exists());
             }
             let partial = fs::read_dir(node.data().join("packages/partial")).unwrap();

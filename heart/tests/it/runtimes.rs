@@ -97,10 +97,7 @@ fn oldest_and_newest(plugin: &str) -> Vec<String> {
     let offered = heart::runtimes::offered(&heart::config::SandboxSettings::default());
     let versions = offered.get(&PluginName::parse(plugin).unwrap());
     let versions = versions.into_iter().flatten();
-    let mut minor: Vec<String> = versions
-        .filter(|version| version.matches('.').count() == 1)
-        .cloned()
-        .collect();
+    let mut minor: Vec<String> = versions.filter(|version| version.matches('.').count() == 1).cloned().collect();
     if minor.len() > 2 {
         minor.drain(1..minor.len() - 1);
     }
@@ -118,12 +115,7 @@ fn environment(plugin: &str, version: &str) -> RuntimeSpec {
 }
 
 /// Runs commands in the environment of a runtime: what they print, and what they make.
-async fn build(
-    node: &Node,
-    job: u64,
-    runtime: &RuntimeSpec,
-    commands: &[&str],
-) -> (String, PackageReference) {
+async fn build(node: &Node, job: u64, runtime: &RuntimeSpec, commands: &[&str]) -> (String, PackageReference) {
     let build = AssignedBuild {
         network: None,
         filters_calls: false,

@@ -57,10 +57,7 @@ fn inputs(node: &Node, application: u64, id: u64, command: &str) -> AssignedInst
 fn output(node: &Node, id: u64) -> String {
     let log = node.instance_directory(id).join("log");
     let chunk = heart::process::shim::log::read(&log, 0, 1 << 20);
-    chunk.map_or_else(
-        |_| String::new(),
-        |chunk| String::from_utf8_lossy(&chunk.bytes).into_owned(),
-    )
+    chunk.map_or_else(|_| String::new(), |chunk| String::from_utf8_lossy(&chunk.bytes).into_owned())
 }
 
 async fn wait_for_output(node: &Node, id: u64, text: &str) {
@@ -97,7 +94,8 @@ async fn sandboxed_node() -> (Node, Isolation) {
 async fn application_cannot_see_other_applications() {
     let (node, isolation) = sandboxed_node().await;
     let secret = [SECRET.0, SECRET.1].concat();
-    let hides = "echo $SECRET > own.txt; echo $SECRET > /tmp/file; echo $SECRET > /dev/shm/file; echo hidden; exec sleep 1000";
+    let hides =
+        "echo $SECRET > own.txt; echo $SECRET > /tmp/file; echo $SECRET > /dev/shm/file; echo hidden; exec sleep 1000";
     let mut victim = inputs(&node, 6, 1, hides);
     victim.env = [("SECRET".to_owned(), secret)].into();
     node.pacemaker.assign_instances(vec![victim.clone()]);
@@ -117,18 +115,10 @@ async fn application_cannot_see_other_applications() {
 
     wait_for_output(&node, 2, "has looked").await;
     // Without root, the one user also owns the sandbox's private `/dev`.
-    let expected = if isolation.has_users {
-        "has looked\n"
-    } else {
-        "writes to /dev\nhas looked\n"
-    };
+    let expected = if isolation.has_users { "has looked\n" } else { "writes to /dev\nhas looked\n" };
     assert_eq!(output(&node, 2), expected);
     if isolation.has_users {
-        let owner = |id| {
-            fs::metadata(node.instance_directory(id).join("tmp"))
-                .unwrap()
-                .uid()
-        };
+        let owner = |id| fs::metadata(node.instance_directory(id).join("tmp")).unwrap().uid();
         assert_ne!(owner(1), owner(2));
     }
 }
@@ -136,22 +126,11 @@ async fn application_cannot_see_other_applications() {
 #[tokio::test(flavor = "multi_thread")]
 async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
     let (node, _) = node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
-    let limits = Limits {
-        memory: Some(64 << 20),
-        cpu_milli: Some(500),
-        pids: Some(20),
-        disk: Some(5 << 20),
-    };
+    let limits = Limits { memory: Some(64 << 20), cpu_milli: Some(500), pids: Some(20), disk: Some(5 << 20) };
     // As a shell without tools has it: a text that doubles, a process that doubles, a file that grows.
     let greedy = [
-        (
-            "x=xxxxxxxx; while :; do x=$x$x; done",
-            "used more than its 64 MiB of memory",
-        ),
-        (
-            "f() { f | f; }; f",
-            "more than its 20 processes and threads",
-        ),
+        ("x=xxxxxxxx; while :; do x=$x$x; done", "used more than its 64 MiB of memory"),
+        ("f() { f | f; }; f", "more than its 20 processes and threads"),
         (
             "i=0; while [ $i -lt 200 ]; do head -c 100000 /dev/zero >> file; i=$((i+1)); done; exec sleep 1000",
             "of files in addition to its package, but its limit is 5 MiB",
@@ -168,26 +147,20 @@ async fn instance_that_exceeds_a_limit_is_stopped_with_the_reason() {
 
     for (id, (_, text)) in (2..).zip(&greedy) {
         let history = || node.pacemaker.history(InstanceId(id));
-        let is_reported = |report: InstanceReport| {
-            report
-                .failure
-                .is_some_and(|failure| failure.message.contains(text))
-        };
+        let is_reported = |report: InstanceReport| report.failure.is_some_and(|failure| failure.message.contains(text));
         let reported = || history().into_iter().any(is_reported).then_some(());
         eventually(text, reported, || format!("{:?}", history())).await;
     }
 
     assert!(is_alive(good.pid.unwrap()));
-    assert_eq!(
-        node.wait_for_state(1, InstanceState::Running).await.pid,
-        good.pid
-    );
+    assert_eq!(node.wait_for_state(1, InstanceState::Running).await.pid, good.pid);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_quota_stops_writes_between_usage_checks() {
     let (node, _) = node_with(need::QUOTAS, |found| found.has_quotas).await;
-    let fills = "head -c 50000000 /dev/zero > /tmp/a; head -c 50000000 /dev/zero > b; cat /tmp/a b | wc -c; exec sleep 1000";
+    let fills =
+        "head -c 50000000 /dev/zero > /tmp/a; head -c 50000000 /dev/zero > b; cat /tmp/a b | wc -c; exec sleep 1000";
     let mut instance = inputs(&node, 6, 1, fills);
     instance.limits.disk = Some(5 << 20);
     let unlimited = inputs(&node, 7, 2, fills);
@@ -223,9 +196,7 @@ async fn instances_share_their_package_and_keep_what_they_change() {
     node.wait_removed(2).await;
     let trees = || {
         // There never were any where instances have copies.
-        let mut trees = fs::read_dir(node.data().join("trees"))
-            .into_iter()
-            .flatten();
+        let mut trees = fs::read_dir(node.data().join("trees")).into_iter().flatten();
         trees.next().is_none().then_some(())
     };
     eventually("the tree is gone", trees, String::new).await;
@@ -273,10 +244,7 @@ fn sandbox_pids(directory: &Path) -> BTreeSet<u32> {
     let processes = fs::read_dir("/proc").unwrap().flatten();
     let numbers = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     numbers
-        .filter(|pid| {
-            fs::read_to_string(format!("/proc/{pid}/mountinfo"))
-                .is_ok_and(|text| text.contains(needle))
-        })
+        .filter(|pid| fs::read_to_string(format!("/proc/{pid}/mountinfo")).is_ok_and(|text| text.contains(needle)))
         .collect()
 }
 
@@ -285,9 +253,7 @@ fn groups(path: &Path, heart: &str) -> usize {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     let directories = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
     let is_own = path.ends_with(Path::new("paasmaker").join(heart));
-    directories
-        .map(|entry| usize::from(is_own) + groups(&entry.path(), heart))
-        .sum()
+    directories.map(|entry| usize::from(is_own) + groups(&entry.path(), heart)).sum()
 }
 
 mod full {
@@ -321,44 +287,24 @@ mod full {
             let directory = node.instance_directory(1);
             if !is_teardown {
                 let running = node.wait_for_state(1, InstanceState::Running).await;
-                assert_eq!(
-                    sandbox_pids(&directory),
-                    BTreeSet::from([running.pid.unwrap()]),
-                    "{point:?}"
-                );
-                let shim = heart::process::shim::ProcessRecord::read(&directory.join("run"))
-                    .unwrap()
-                    .unwrap()
-                    .shim;
+                assert_eq!(sandbox_pids(&directory), BTreeSet::from([running.pid.unwrap()]), "{point:?}");
+                let shim = heart::process::shim::ProcessRecord::read(&directory.join("run")).unwrap().unwrap().shim;
                 crate::recovery::kill(shim.pid);
                 let again = || {
                     let found = node.pacemaker.instance(InstanceId(1))?;
-                    (found.state == InstanceState::Running && found.pid != running.pid)
-                        .then_some(found)
+                    (found.state == InstanceState::Running && found.pid != running.pid).then_some(found)
                 };
                 let again = eventually("it runs again", again, String::new).await;
-                assert_eq!(
-                    sandbox_pids(&directory),
-                    BTreeSet::from([again.pid.unwrap()]),
-                    "{point:?}"
-                );
+                assert_eq!(sandbox_pids(&directory), BTreeSet::from([again.pid.unwrap()]), "{point:?}");
             }
 
             node.pacemaker.assign_instances(Vec::new());
             node.wait_removed(1).await;
             let heart = fs::metadata(node.data()).unwrap();
             let heart = format!("{}-{}", heart.dev(), heart.ino());
-            let leftovers = || {
-                (
-                    sandbox_pids(&directory).len(),
-                    groups(Path::new("/sys/fs/cgroup"), &heart),
-                )
-            };
+            let leftovers = || (sandbox_pids(&directory).len(), groups(Path::new("/sys/fs/cgroup"), &heart));
             let clean = || (leftovers() == (0, 0)).then_some(());
-            eventually(&format!("after {point:?} nothing is left"), clean, || {
-                format!("{:?}", leftovers())
-            })
-            .await;
+            eventually(&format!("after {point:?} nothing is left"), clean, || format!("{:?}", leftovers())).await;
             node.kill();
         }
     }

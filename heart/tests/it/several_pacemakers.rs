@@ -22,8 +22,7 @@ async fn start_cluster() -> (Node, [InstanceReport; 2]) {
     node.start().await;
     let mut exclusive = node.server(1);
     exclusive.exclusive = true;
-    node.pacemaker
-        .assign_instances(vec![exclusive, node.server(2)]);
+    node.pacemaker.assign_instances(vec![exclusive, node.server(2)]);
     let first = node.wait_for_state(1, InstanceState::Running).await;
     let second = node.wait_for_state(2, InstanceState::Running).await;
     (node, [first, second])
@@ -40,17 +39,12 @@ async fn wait_for_reports(node: &Node, times: usize) {
 async fn assert_unaffected(node: &Node, running: &[InstanceReport], fresh: u64) {
     let started = Instant::now();
     let server = node.server(fresh);
-    node.pacemaker
-        .assign(|assignment| assignment.instances.push(server));
+    node.pacemaker.assign(|assignment| assignment.instances.push(server));
     node.wait_for_state(fresh, InstanceState::Running).await;
     // A watch waits for half a minute, and longer for one that hangs.
     assert!(started.elapsed() < Duration::from_secs(15));
     for running in running {
-        assert_eq!(
-            node.wait_for_state(running.id.0, InstanceState::Running)
-                .await,
-            *running
-        );
+        assert_eq!(node.wait_for_state(running.id.0, InstanceState::Running).await, *running);
     }
     let gap = node.pacemaker.memory().longest_gap;
     assert!(gap < TTL.duration(), "silent for {gap:?}");
@@ -92,10 +86,7 @@ async fn a_report_gets_to_the_last_pacemaker_when_all_others_hang() {
     node.others[0].hang();
     wait_for_reports(&node, 4).await;
 
-    assert_eq!(
-        node.wait_for_state(2, InstanceState::Running).await,
-        ordinary
-    );
+    assert_eq!(node.wait_for_state(2, InstanceState::Running).await, ordinary);
     assert!(node.pacemaker.memory().longest_gap < 2 * TTL.duration());
 }
 

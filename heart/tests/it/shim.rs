@@ -8,15 +8,11 @@ use common::id::InstanceId;
 use common::time::Span;
 use heart::machine::processes::ProcessIdentity;
 use heart::process::shim::{
-    Ending, ExitRecord, LogLimits, ProcessRecord, Spawner, Started, cancel, kill_tree,
-    kill_tree_of, log, request_stop,
+    Ending, ExitRecord, LogLimits, ProcessRecord, Spawner, Started, cancel, kill_tree, kill_tree_of, log, request_stop,
 };
 use testing::{SmallDisk, need, require};
 
-use world::{
-    Bystander, Run, descendants, descriptors, eventually, kill, server_of_this_process,
-    write_escape_scripts,
-};
+use world::{Bystander, Run, descendants, descriptors, eventually, kill, server_of_this_process, write_escape_scripts};
 
 pub(crate) use world::shim_program;
 
@@ -27,12 +23,8 @@ const INSTANCE: InstanceId = InstanceId(42);
 #[test]
 fn output_is_kept_across_rotation_without_a_gap() {
     let run = Run::new();
-    let mut specification =
-        run.shell("i=0; while [ $i -lt 5000 ]; do echo line $i; i=$((i+1)); done");
-    specification.log_limits = LogLimits {
-        segment_bytes: 1000,
-        segments: 1000,
-    };
+    let mut specification = run.shell("i=0; while [ $i -lt 5000 ]; do echo line $i; i=$((i+1)); done");
+    specification.log_limits = LogLimits { segment_bytes: 1000, segments: 1000 };
     let expected: String = (0..5000).map(|line| format!("line {line}\n")).collect();
 
     run.start(&specification);
@@ -52,10 +44,7 @@ fn output_is_kept_across_rotation_without_a_gap() {
     assert_eq!(fs::read_dir(run.log()).unwrap().count(), 2 * 3);
     assert_eq!(log::length(&run.log()).unwrap(), 2 * expected.len() as u64);
     let last = log::offset_of_last_lines(&run.log(), 2).unwrap();
-    assert_eq!(
-        log::read(&run.log(), last, 100).unwrap().bytes,
-        b"line 4998\nline 4999\n"
-    );
+    assert_eq!(log::read(&run.log(), last, 100).unwrap().bytes, b"line 4998\nline 4999\n");
 }
 
 #[test]
@@ -84,18 +73,13 @@ fn an_application_sees_what_it_is_given_and_nothing_else() {
          grep -E '^(SigBlk|SigIgn|NoNewPrivs):' /proc/self/status; \
          cut -d' ' -f6 /proc/$$/stat | grep -qx $$ && echo leads its session",
     );
-    specification
-        .environment
-        .insert("GREETING".to_owned(), "hello world".to_owned());
+    specification.environment.insert("GREETING".to_owned(), "hello world".to_owned());
 
     run.start(&specification);
     run.wait_exit();
 
     let output = run.output();
-    let marker = output
-        .lines()
-        .find_map(|line| line.strip_prefix("PM_RUN="))
-        .unwrap();
+    let marker = output.lines().find_map(|line| line.strip_prefix("PM_RUN=")).unwrap();
     let directory = run.directory().display().to_string();
     let expected = format!(
         "GREETING=hello world\nPATH=/usr/bin:/bin\nPM_RUN={marker}\nPWD={directory}\n{directory}\n\
@@ -130,11 +114,9 @@ fn launch_failure_is_recorded() {
     fs::set_permissions(&plain, fs::Permissions::from_mode(0o644)).unwrap();
     let mut specification = run.shell("");
 
-    for (program, words) in [
-        ("/absent/program", "No such file"),
-        ("not-in-the-path", "No such file"),
-        ("./plain", "Permission denied"),
-    ] {
+    for (program, words) in
+        [("/absent/program", "No such file"), ("not-in-the-path", "No such file"), ("./plain", "Permission denied")]
+    {
         specification.arguments = vec![program.to_owned()];
         run.start(&specification);
 
@@ -143,10 +125,7 @@ fn launch_failure_is_recorded() {
         let Ending::LaunchFailed { message } = record.ending else {
             panic!("{program}: {record:?}");
         };
-        assert!(
-            message.contains(program) && message.contains(words),
-            "{message}"
-        );
+        assert!(message.contains(program) && message.contains(words), "{message}");
         assert_eq!(ProcessRecord::read(&run.records()).unwrap(), None);
     }
     specification.arguments = vec!["sh".to_owned()];
@@ -159,9 +138,7 @@ fn launch_failure_is_recorded() {
 #[test]
 fn stop_kills_the_process_after_the_grace_period() {
     let graceful = Run::new();
-    graceful.start(
-        &graceful.shell("trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.02; done"),
-    );
+    graceful.start(&graceful.shell("trap 'echo bye; exit 7' TERM; echo up; while :; do sleep 0.02; done"));
     graceful.wait_output("up");
     let stubborn = Run::new();
     let mut specification = stubborn.shell("trap '' TERM; echo up; while :; do sleep 0.02; done");
@@ -185,9 +162,7 @@ fn stop_kills_the_process_after_the_grace_period() {
 #[test]
 fn child_processes_also_get_the_grace_period() {
     let run = Run::new();
-    run.start(&run.shell(
-        "(trap 'sleep 0.2; echo drained; exit' TERM; echo up; while :; do sleep 0.02; done) & wait",
-    ));
+    run.start(&run.shell("(trap 'sleep 0.2; echo drained; exit' TERM; echo up; while :; do sleep 0.02; done) & wait"));
     run.wait_output("up");
 
     run.stop();
@@ -240,9 +215,7 @@ fn orphans_of_a_killed_shim_are_killed_but_unrelated_processes_are_not() {
     let mut bystander = Bystander::new();
 
     kill(record.shim.pid);
-    eventually("the main process dies with its shim", || {
-        !record.shim.is_alive() && !record.application.is_alive()
-    });
+    eventually("the main process dies with its shim", || !record.shim.is_alive() && !record.application.is_alive());
     assert!(run.leftovers().len() >= 2);
     kill_tree(&run.records(), INSTANCE).unwrap();
 
@@ -266,9 +239,7 @@ fn a_late_kill_spares_the_next_run() {
     assert!(second.shim.is_alive() && second.application.is_alive());
 
     kill_tree_of(&run.records(), INSTANCE, &second).unwrap();
-    eventually("both have ended", || {
-        !second.shim.is_alive() && !second.application.is_alive()
-    });
+    eventually("both have ended", || !second.shim.is_alive() && !second.application.is_alive());
 }
 
 #[test]
@@ -313,16 +284,8 @@ fn a_reused_pid_is_neither_adopted_nor_signalled() {
     identity.start_time_ticks -= 1;
     let run = Run::new();
     run.shell("").write(&run.records()).unwrap();
-    let record = ProcessRecord {
-        shim: identity.clone(),
-        application: identity.clone(),
-        output_pipe: 0,
-    };
-    fs::write(
-        run.records().join("process.json"),
-        serde_json::to_vec(&record).unwrap(),
-    )
-    .unwrap();
+    let record = ProcessRecord { shim: identity.clone(), application: identity.clone(), output_pipe: 0 };
+    fs::write(run.records().join("process.json"), serde_json::to_vec(&record).unwrap()).unwrap();
 
     assert!(!identity.is_alive());
     assert!(identity.open_pidfd().unwrap().is_none());
@@ -431,9 +394,7 @@ fn path_lookup_picks_the_first_executable_file() {
     fs::create_dir_all(run.directory().join("zeroth/program")).unwrap();
     specification.arguments = vec!["program".to_owned()];
     let path = "/absent:zeroth:first:second:third";
-    specification
-        .environment
-        .insert("PATH".to_owned(), path.to_owned());
+    specification.environment.insert("PATH".to_owned(), path.to_owned());
 
     run.start(&specification);
     run.wait_exit();
@@ -503,19 +464,14 @@ fn a_full_disk_blocks_the_application_and_loses_nothing() {
     require(&[need::ROOT]);
     let disk = SmallDisk::new(64 << 10);
     let run = Run::new();
-    let mut specification = run
-        .shell("i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done; echo end > ended");
+    let mut specification =
+        run.shell("i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done; echo end > ended");
     specification.log_directory = disk.path().join("log");
-    specification.log_limits = LogLimits {
-        segment_bytes: 16 << 10,
-        segments: 100,
-    };
+    specification.log_limits = LogLimits { segment_bytes: 16 << 10, segments: 100 };
     let expected: String = (0..20000).map(|line| format!("line {line}\n")).collect();
 
     run.start(&specification);
-    eventually("the disk is full", || {
-        log::length(&specification.log_directory).unwrap() >= 48 << 10
-    });
+    eventually("the disk is full", || log::length(&specification.log_directory).unwrap() >= 48 << 10);
     let shim = run.process().shim;
     assert!(!run.directory().join("ended").exists());
     disk.resize(4 << 20);

@@ -31,11 +31,7 @@ async fn static_server_serves_its_port_and_exits_on_sigterm() {
     });
     assert_eq!(text.await.unwrap(), "home");
 
-    kill(
-        Pid::from_raw(child.id().try_into().unwrap()),
-        Signal::SIGTERM,
-    )
-    .unwrap();
+    kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
 
     let ended = tokio::task::spawn_blocking(move || child.wait().unwrap());
     let ended = tokio::time::timeout(TIMEOUT, ended).await.unwrap();

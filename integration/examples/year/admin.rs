@@ -53,20 +53,10 @@ impl Admin {
         cluster.answers_through(&routers, APPLICATION).await?;
         let balancer = Balancer::start(&[], &cluster.host(APPLICATION));
         let changes = Changes::start(cluster.logins());
-        let mut admin = Self {
-            cluster,
-            application,
-            balancer,
-            changes,
-            recovery_time: Duration::ZERO,
-        };
+        let mut admin = Self { cluster, application, balancer, changes, recovery_time: Duration::ZERO };
         admin.configure_balancer();
         admin.wait_healthy().await?;
-        println!(
-            "{} machines serve after {:.1} s",
-            ROLES.len(),
-            started.elapsed().as_secs_f64()
-        );
+        println!("{} machines serve after {:.1} s", ROLES.len(), started.elapsed().as_secs_f64());
         Ok(admin)
     }
 
@@ -81,13 +71,11 @@ impl Admin {
             Err(error) => Err(error),
         };
         let requests = self.balancer.take_requests();
-        let outcome = outcome
-            .and_then(|()| self.check_no_crash_since(&crashes, event))
-            .and_then(|()| {
-                let is_served = requests.failed == 0 || event.ends_everything();
-                ensure!(is_served, "{} requests failed", requests.failed);
-                Ok(())
-            });
+        let outcome = outcome.and_then(|()| self.check_no_crash_since(&crashes, event)).and_then(|()| {
+            let is_served = requests.failed == 0 || event.ends_everything();
+            ensure!(is_served, "{} requests failed", requests.failed);
+            Ok(())
+        });
         EventStats {
             requests,
             change: self.changes.take_longest(),
@@ -141,28 +129,19 @@ impl Admin {
             .map(|(machine, _)| machine.to_string())
             .collect();
         let ended = ended.join(", ");
-        ensure!(
-            ended.is_empty(),
-            "the agent ended by itself on machine {ended}"
-        );
+        ensure!(ended.is_empty(), "the agent ended by itself on machine {ended}");
         Ok(())
     }
 
     /// Waits until the load balancer has noticed that a router is back.
     pub(crate) async fn wait_for_balancer(&self) -> Result<()> {
-        eventually("the balancer uses all routers", || async {
-            self.balancer.uses_all_routers().then_some(())
-        })
-        .await
+        eventually("the balancer uses all routers", || async { self.balancer.uses_all_routers().then_some(()) }).await
     }
 
     /// Tells the load balancer where the routers are.
     pub(crate) fn configure_balancer(&self) {
         let routers = self.cluster.with_role("router");
-        let addresses: Vec<_> = routers
-            .into_iter()
-            .map(|machine| self.cluster.router(machine))
-            .collect();
+        let addresses: Vec<_> = routers.into_iter().map(|machine| self.cluster.router(machine)).collect();
         self.balancer.use_routers(&addresses);
     }
 
@@ -179,10 +158,9 @@ impl Admin {
 
     /// A new machine joins with these roles, and is known.
     pub(crate) async fn add(&mut self, machine: u8, roles: &str) -> Result<()> {
-        let token = eventually("the cluster makes a join token", || async {
-            self.cluster.make_token(roles).await.ok()
-        })
-        .await?;
+        let token =
+            eventually("the cluster makes a join token", || async { self.cluster.make_token(roles).await.ok() })
+                .await?;
         self.cluster.join(machine, roles, &token)?;
         self.cluster.wait_nodes_active().await?;
         self.configure_balancer();
@@ -196,12 +174,7 @@ impl Admin {
     }
 
     /// Types a command on a machine, which has to succeed.
-    pub(crate) async fn run_on(
-        &self,
-        machine: u8,
-        program: &str,
-        arguments: &[&str],
-    ) -> Result<()> {
+    pub(crate) async fn run_on(&self, machine: u8, program: &str, arguments: &[&str]) -> Result<()> {
         let output = self.cluster.run_on(machine, program, arguments).await?;
         let what = || format!("{program} {} on machine {machine}", arguments.join(" "));
         output.success().map(drop).with_context(what)
@@ -218,9 +191,7 @@ impl Admin {
     pub(crate) async fn pm(&self, arguments: &[&str]) -> Result<Value> {
         let all = [arguments, &["--format", "json"]].concat();
         let output = self.cluster.pm(&all).await?.completed();
-        output
-            .and_then(|output| output.json())
-            .with_context(|| format!("pm {}", arguments.join(" ")))
+        output.and_then(|output| output.json()).with_context(|| format!("pm {}", arguments.join(" ")))
     }
 
     /// Waits until `pm cluster status` says that all is well; everything has been mended that was broken.
@@ -240,9 +211,7 @@ impl Admin {
 
     /// Waits until the application runs as often as is wanted, not on these machines.
     pub(crate) async fn serves_without(&self, excluded: &[u8]) -> Result<()> {
-        self.cluster
-            .wait_for_exactly(APPLICATION, INSTANCES, excluded)
-            .await
+        self.cluster.wait_for_exactly(APPLICATION, INSTANCES, excluded).await
     }
 
     /// Waits until a machine is heard, and its router answers.
@@ -276,10 +245,7 @@ impl Admin {
             (self.placements().await.ok()? == before).then_some(())
         });
         if stayed.await.is_err() {
-            bail!(
-                "{before:?} ran before, and {:?} now",
-                self.placements().await?
-            );
+            bail!("{before:?} ran before, and {:?} now", self.placements().await?);
         }
         Ok(())
     }
@@ -287,10 +253,7 @@ impl Admin {
     /// The instances' numbers and processes.
     pub(crate) async fn placements(&self) -> Result<Vec<(u64, Option<u32>)>> {
         let instances = self.cluster.instances(APPLICATION).await?;
-        let mut found: Vec<_> = instances
-            .iter()
-            .map(|instance| (instance.id.0, instance.pid))
-            .collect();
+        let mut found: Vec<_> = instances.iter().map(|instance| (instance.id.0, instance.pid)).collect();
         found.sort_unstable();
         Ok(found)
     }

@@ -38,10 +38,7 @@ impl Changes {
     /// accepted; one that is under way counts.
     pub(crate) fn take_longest(&self) -> Duration {
         let mut waits = locked(&self.waits);
-        let current = waits
-            .started
-            .map(|started| started.elapsed())
-            .unwrap_or_default();
+        let current = waits.started.map(|started| started.elapsed()).unwrap_or_default();
         std::mem::take(&mut waits.longest).max(current)
     }
 }
@@ -77,9 +74,8 @@ async fn run(logins: PathBuf, waits: Arc<Mutex<Waits>>) {
 /// True also when an attempt before was accepted whose answer was lost.
 fn is_accepted(output: Result<PmOutput>) -> bool {
     output.is_ok_and(|output| {
-        let is_done = ["belongs to the workspace", "there is no workspace"]
-            .iter()
-            .any(|word| output.stderr.contains(word));
+        let is_done =
+            ["belongs to the workspace", "there is no workspace"].iter().any(|word| output.stderr.contains(word));
         output.code == Some(0) || is_done
     })
 }

@@ -88,11 +88,7 @@ impl Event {
             found.with_context(|| format!("there is no event {name}; there are {all}"))
         };
         let selected: Vec<Self> = names.map(find).collect::<Result<_>>()?;
-        Ok(if selected.is_empty() {
-            Self::ALL.into()
-        } else {
-            selected
-        })
+        Ok(if selected.is_empty() { Self::ALL.into() } else { selected })
     }
 
     /// As it is typed.
@@ -135,9 +131,7 @@ impl Event {
             Self::Upgrade => "every machine gets a new `pm`, one after the other",
             Self::FollowerDisk => "the disk of a pacemaker that follows is full",
             Self::LeaderDisk => "the disk of the pacemaker that leads is full",
-            Self::Clock => {
-                "the leader's clock is an hour ahead for ten seconds; then a machine joins"
-            }
+            Self::Clock => "the leader's clock is an hour ahead for ten seconds; then a machine joins",
             Self::Move => "a pacemaker and a machine with applications get new addresses",
             Self::Firewall => "a firewall closes the leader's API port",
             Self::LeaderMove => "the leader loses the address that it advertises",

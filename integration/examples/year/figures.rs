@@ -22,12 +22,7 @@ pub(crate) struct EventStats {
 
 impl Display for EventStats {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Requests {
-            sent,
-            failed,
-            slowest,
-            failures,
-        } = &self.requests;
+        let Requests { sent, failed, slowest, failures } = &self.requests;
         write!(
             f,
             "{sent} requests, {failed} failed, the slowest took {}; a change took {} at most; all was well after {}",
@@ -47,17 +42,13 @@ impl Display for EventStats {
 
 /// All events as a table in Markdown.
 pub(crate) fn table(all: &[(Event, EventStats)]) -> String {
-    let mut text = "| what happens | requests | failed | slowest | a change took at most | all well after | as it should be |
+    let mut text =
+        "| what happens | requests | failed | slowest | a change took at most | all well after | as it should be |
 | --- | ---: | ---: | ---: | ---: | ---: | --- |
 "
-    .to_owned();
+        .to_owned();
     for (event, stats) in all {
-        let Requests {
-            sent,
-            failed,
-            slowest,
-            ..
-        } = &stats.requests;
+        let Requests { sent, failed, slowest, .. } = &stats.requests;
         let row = [
             event.description().to_owned(),
             sent.to_string(),

@@ -17,27 +17,17 @@ pub(crate) async fn slow_application(admin: &mut Admin) -> Result<()> {
     let reported = cluster.reports(leader, &["too slow for its load"]);
     tokio::try_join!(cluster.overload(leader, "slow", 25), reported)?;
 
-    ensure!(
-        cluster.instances("slow").await?[0].id == before,
-        "it was moved"
-    );
+    ensure!(cluster.instances("slow").await?[0].id == before, "it was moved");
     admin.pm(&["delete", "slow", "--yes"]).await.map(drop)
 }
 
 /// All other machines are out of service for a while. The instances spread out before the last one is lost.
 pub(crate) async fn crowding(admin: &mut Admin) -> Result<()> {
     let last = admin.busy_machine().await?;
-    let others: Vec<u8> = admin
-        .cluster
-        .machines()
-        .filter(|machine| *machine != last)
-        .collect();
+    let others: Vec<u8> = admin.cluster.machines().filter(|machine| *machine != last).collect();
     empty(admin, &others).await?;
 
-    admin
-        .cluster
-        .runs_on(APPLICATION, INSTANCES.min(others.len() + 1))
-        .await?;
+    admin.cluster.runs_on(APPLICATION, INSTANCES.min(others.len() + 1)).await?;
 
     admin.cluster.network.unplug(last)?;
     admin.serves_without(&[last]).await?;
@@ -50,10 +40,7 @@ pub(crate) async fn rebalance(admin: &mut Admin) -> Result<()> {
     empty(admin, &[admin.busy_machine().await?]).await?;
     admin.pm(&["cluster", "rebalance"]).await?;
     let machines = admin.cluster.machines().count();
-    admin
-        .cluster
-        .runs_on(APPLICATION, INSTANCES.min(machines))
-        .await
+    admin.cluster.runs_on(APPLICATION, INSTANCES.min(machines)).await
 }
 
 /// Drains these machines, and then takes them back into service.

@@ -3,11 +3,7 @@
 //!
 //! Each event says what became of the requests meanwhile, how long a change had to wait, and how long it
 //! took until `pm cluster status` called all well. Names of events as arguments choose some of them.
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "a report is the program's result"
-)]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a report is the program's result")]
 
 mod admin;
 mod changes;
@@ -51,11 +47,8 @@ async fn main() -> Result<ExitCode> {
     }
     println!("\n{}", table(&all));
     print_log_dir(admin.finish(is_content));
-    let failed: Vec<String> = all
-        .iter()
-        .filter(|(_, stats)| stats.failure.is_some())
-        .map(|(event, _)| event.to_string())
-        .collect();
+    let failed: Vec<String> =
+        all.iter().filter(|(_, stats)| stats.failure.is_some()).map(|(event, _)| event.to_string()).collect();
     if failed.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }

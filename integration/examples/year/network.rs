@@ -22,19 +22,9 @@ pub(crate) async fn pull_cable(admin: &mut Admin) -> Result<()> {
 /// The machine that leads and another one see each other and nobody else; users reach all machines.
 pub(crate) async fn partition(admin: &mut Admin) -> Result<()> {
     let minority = [admin.cluster.leader().await?, admin.busy_machine().await?];
-    let majority: Vec<u8> = admin
-        .cluster
-        .machines()
-        .filter(|machine| !minority.contains(machine))
-        .collect();
-    let links: Vec<(u8, u8)> = minority
-        .iter()
-        .flat_map(|one| {
-            majority
-                .iter()
-                .flat_map(|other| [(*one, *other), (*other, *one)])
-        })
-        .collect();
+    let majority: Vec<u8> = admin.cluster.machines().filter(|machine| !minority.contains(machine)).collect();
+    let links: Vec<(u8, u8)> =
+        minority.iter().flat_map(|one| majority.iter().flat_map(|other| [(*one, *other), (*other, *one)])).collect();
 
     admin.cluster.network.block_links(&links)?;
     admin.serves_without(&minority).await?;
@@ -83,10 +73,7 @@ pub(crate) async fn leader_address(admin: &mut Admin) -> Result<()> {
             admin.wait_healthy().await?;
         }
     }
-    admin
-        .cluster
-        .network
-        .readdress(FIRST, FIRST + ADDRESS_OFFSET)?;
+    admin.cluster.network.readdress(FIRST, FIRST + ADDRESS_OFFSET)?;
     admin.configure_balancer();
     check_handover(admin, FIRST).await?;
     admin.cluster.update_advertise(FIRST)?;
@@ -97,9 +84,7 @@ pub(crate) async fn leader_address(admin: &mut Admin) -> Result<()> {
 /// Waits until another machine leads, and says what is wrong with the old leader.
 async fn check_handover(admin: &Admin, old: u8) -> Result<()> {
     let cluster = &admin.cluster;
-    let leader = cluster
-        .leader_among(&cluster.pacemakers_except(&[old]))
-        .await?;
+    let leader = cluster.leader_among(&cluster.pacemakers_except(&[old])).await?;
     let api = format!("The API of node {} ", cluster.node(old)?);
     cluster.reports(leader, &[&api]).await.map(drop)
 }
@@ -108,10 +93,7 @@ async fn check_handover(admin: &Admin, old: u8) -> Result<()> {
 pub(crate) async fn bad_cable(admin: &mut Admin) -> Result<()> {
     let machine = admin.busy_machine().await?;
     admin.cluster.network.lose_packets(machine, 20)?;
-    admin
-        .cluster
-        .reports(admin.cluster.leader().await?, &["loses packets"])
-        .await?;
+    admin.cluster.reports(admin.cluster.leader().await?, &["loses packets"]).await?;
     lasts(FAULT_DURATION).await;
     admin.cluster.network.heal()?;
     admin.wait_healthy().await

@@ -48,10 +48,7 @@ pub(crate) async fn restore(admin: &mut Admin) -> Result<()> {
     admin.cluster.set_up(copied, ALL_ROLES)?;
     let unpack = ["-C", &data, "-xzf", &backup];
     admin.run_on(copied, "tar", &unpack).await?;
-    let lost: Vec<u8> = all
-        .into_iter()
-        .filter(|machine| *machine != copied)
-        .collect();
+    let lost: Vec<u8> = all.into_iter().filter(|machine| *machine != copied).collect();
     lose_machines(admin, &lost, copied).await
 }
 
@@ -71,18 +68,14 @@ async fn lose_machines(admin: &mut Admin, lost: &[u8], survivor: u8) -> Result<(
     if admin.cluster.all_agents_run_of(&[survivor]).is_ok() {
         admin.cluster.end_agent(survivor).await?;
     }
-    admin
-        .run_on(survivor, "pm", &["cluster", "recover", "--yes"])
-        .await?;
+    admin.run_on(survivor, "pm", &["cluster", "recover", "--yes"]).await?;
     admin.cluster.start_agent(survivor)?;
 
     for (machine, roles, node) in lost_nodes {
         let number = node.to_string();
         // It has to be known as lost.
-        eventually("the lost machine can be removed", || async {
-            admin.pm(&["node", "remove", &number]).await.ok()
-        })
-        .await?;
+        eventually("the lost machine can be removed", || async { admin.pm(&["node", "remove", &number]).await.ok() })
+            .await?;
         admin.add(machine, &roles).await?;
     }
     admin.cluster.wait_all_joined().await?;

@@ -23,10 +23,7 @@ pub(crate) async fn slow_disk(admin: &mut Admin) -> Result<()> {
     let leader = admin.cluster.leader().await?;
     let follower = admin.cluster.pacemakers_except(&[leader])[0];
     admin.cluster.slow_down_flushes(follower, 2)?;
-    admin
-        .cluster
-        .reports(leader, &["The disk of", "for a write"])
-        .await?;
+    admin.cluster.reports(leader, &["The disk of", "for a write"]).await?;
     lasts(FAULT_DURATION).await;
     admin.cluster.slow_down_flushes(follower, 0)?;
     admin.wait_healthy().await
@@ -37,10 +34,7 @@ async fn fill_disk(admin: &mut Admin, machine: u8) -> Result<()> {
     admin.cluster.fill_disk(machine, 0)?;
     // Until its next report, the node would still get instances.
     integration::eventually("the node reports its full disk", || async {
-        let node = admin
-            .pm(&["node", "show", &format!("machine-{machine}")])
-            .await
-            .ok()?;
+        let node = admin.pm(&["node", "show", &format!("machine-{machine}")]).await.ok()?;
         (node["load"]["disk_available"].as_u64()? < 16 << 20).then_some(())
     })
     .await?;
@@ -59,9 +53,7 @@ async fn daily_work(admin: &Admin) -> Result<()> {
 
     let mut endless = TestApp::site("endless", "never")?;
     endless.prepare(&["sleep 1000"])?;
-    let started = admin
-        .pm(&["deploy", "--detach", endless.argument()?])
-        .await?;
+    let started = admin.pm(&["deploy", "--detach", endless.argument()?]).await?;
     let job = started["job"].as_u64();
     let job = job.with_context(|| format!("there is a job in {started}"))?;
     let ended = admin.pm(&["job", "abort", &job.to_string()]).await?;

@@ -42,13 +42,7 @@ pub struct DevOptions {
 }
 
 /// Shell commands that run before `pm`, in a private mount namespace, to replace a file or a directory.
-const WITH_MOUNT: [&str; 5] = [
-    "unshare",
-    "--mount",
-    "sh",
-    "-c",
-    r#"mount --bind "$0" "$1" && shift && exec "$@""#,
-];
+const WITH_MOUNT: [&str; 5] = ["unshare", "--mount", "sh", "-c", r#"mount --bind "$0" "$1" && shift && exec "$@""#];
 
 impl DevOptions {
     /// The `pm` that runs all commands.
@@ -60,10 +54,7 @@ impl DevOptions {
     pub(super) fn command(&self, directory: &Path) -> Result<Command> {
         let mut command = Command::from(ending_with_test());
         if let Some(programs) = &self.postgres {
-            command
-                .args(WITH_MOUNT)
-                .arg(programs)
-                .arg("/usr/lib/postgresql");
+            command.args(WITH_MOUNT).arg(programs).arg("/usr/lib/postgresql");
         } else if !self.hosts.is_empty() {
             let file = directory.join("hosts");
             let line = format!("127.0.0.1 localhost {}\n", self.hosts.join(" "));
@@ -74,11 +65,7 @@ impl DevOptions {
         if self.program.is_some() {
             let home = directory.join("home");
             fs::create_dir_all(&home).context("making a home directory")?;
-            command
-                .env_clear()
-                .env("PATH", "/usr/local/bin:/usr/bin:/bin")
-                .env("HOME", &home)
-                .current_dir(&home);
+            command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin").env("HOME", &home).current_dir(&home);
         }
         if self.seconds_ahead != 0 {
             let library = FaultLibrary::build(directory)?;

@@ -17,10 +17,7 @@ impl NamespaceCluster {
     /// If it runs, or cannot be executed.
     pub fn start_agent(&mut self, machine: u8) -> Result<()> {
         let api = self.api(machine);
-        let found = self
-            .machines
-            .get_mut(&machine)
-            .with_context(|| format!("there is a machine {machine}"))?;
+        let found = self.machines.get_mut(&machine).with_context(|| format!("there is a machine {machine}"))?;
         found.start(&self.network, api, None)
     }
 
@@ -99,10 +96,7 @@ impl NamespaceCluster {
     /// # Errors
     /// When it has not been started.
     pub fn agent_pid(&self, machine: u8) -> Result<u32> {
-        self.machines
-            .get(&machine)
-            .with_context(|| format!("there is a machine {machine}"))?
-            .pid()
+        self.machines.get(&machine).with_context(|| format!("there is a machine {machine}"))?.pid()
     }
 
     /// Cuts the power of these machines at once: agents, shims and applications are killed.
@@ -148,8 +142,7 @@ impl NamespaceCluster {
     /// # Errors
     /// If there is no such machine.
     pub fn set_clock(&mut self, machine: u8, seconds_ahead: i64) -> Result<()> {
-        self.machine_mut(machine)?
-            .set_fault(Fault::Clock, seconds_ahead)
+        self.machine_mut(machine)?.set_fault(Fault::Clock, seconds_ahead)
     }
 
     /// Delays each `fsync` of a machine that was started [with a clock](Self::start_with_clocks).

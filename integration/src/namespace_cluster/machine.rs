@@ -125,12 +125,7 @@ impl Machine {
 
     /// Writes a new, unique boot ID.
     fn write_boot_id(&self) -> Result<()> {
-        let text = format!(
-            "{:08x}-{:04x}-4000-8000-{:012x}\n",
-            self.boots,
-            self.number,
-            std::process::id()
-        );
+        let text = format!("{:08x}-{:04x}-4000-8000-{:012x}\n", self.boots, self.number, std::process::id());
         std::fs::write(self.boot_id(), text).context("writing a boot id")
     }
 
@@ -145,12 +140,7 @@ impl Machine {
     }
 
     /// Starts the agent.
-    pub(super) fn start(
-        &mut self,
-        network: &Network,
-        advertise: SocketAddr,
-        token: Option<&str>,
-    ) -> Result<()> {
+    pub(super) fn start(&mut self, network: &Network, advertise: SocketAddr, token: Option<&str>) -> Result<()> {
         ensure!(!self.is_running()?, "the agent of {} runs", self.name());
         let output = OpenOptions::new()
             .create(true)
@@ -186,9 +176,7 @@ impl Machine {
         if let Some(token) = token {
             command.args(["--join", token]);
         }
-        let host_directories = [&self.shared, &shared_directory()?]
-            .map(|path| path.display().to_string())
-            .join(",");
+        let host_directories = [&self.shared, &shared_directory()?].map(|path| path.display().to_string()).join(",");
         command
             .env("XDG_CONFIG_HOME", self.directory.join("config"))
             .env("PM_HOST_DIRECTORIES", host_directories)
@@ -206,8 +194,7 @@ impl Machine {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut directories = vec![self.directory.clone()];
         directories.extend(std::env::split_paths(&path));
-        let mut command =
-            network.command(self.number, &self.boot_id(), self.disk.as_ref(), program);
+        let mut command = network.command(self.number, &self.boot_id(), self.disk.as_ref(), program);
         if let Ok(path) = std::env::join_paths(directories) {
             command.env("PATH", path);
         }

@@ -41,17 +41,12 @@ impl NamespaceCluster {
         file.set_len(BYTES).context("making a disk")?;
         // Without a journal, which would be beyond the device's end.
         let layout = ["-q", "-F", "-b", "4096", "-O", "^has_journal", "-d"];
-        run(Command::new("mkfs.ext4")
-            .args(layout)
-            .args([&directory, &image]))?;
+        run(Command::new("mkfs.ext4").args(layout).args([&directory, &image]))?;
         run(Command::new("nsenter")
             .args(["--target", &agent.to_string(), "--mount"])
             .args(["mount", "-o", "loop"])
             .args([&image, &directory]))?;
-        Ok(PackagesDisk {
-            directory: seen_by(agent, &directory),
-            image,
-        })
+        Ok(PackagesDisk { directory: seen_by(agent, &directory), image })
     }
 }
 
@@ -77,9 +72,8 @@ impl PackagesDisk {
         let file = std::fs::File::options().write(true).open(&self.image);
         let resized = file.and_then(|file| file.set_len(bytes));
         resized.context("resizing a disk")?;
-        let device = run(Command::new("losetup")
-            .args(["--noheadings", "--output", "NAME", "--associated"])
-            .arg(&self.image))?;
+        let device =
+            run(Command::new("losetup").args(["--noheadings", "--output", "NAME", "--associated"]).arg(&self.image))?;
         run(Command::new("losetup").args(["--set-capacity", device.trim()])).map(drop)
     }
 
@@ -106,16 +100,9 @@ impl PackagesDisk {
     fn on_disk(&self, path: &Path) -> Result<Vec<u8>> {
         let path = path.strip_prefix(&self.directory)?;
         let command = format!("cat /{}", path.display());
-        let output = Command::new("debugfs")
-            .args(["-R", &command])
-            .arg(&self.image)
-            .output()
-            .context("reading a disk")?;
-        ensure!(
-            output.status.success(),
-            "debugfs ended with {}",
-            output.status
-        );
+        let output =
+            Command::new("debugfs").args(["-R", &command]).arg(&self.image).output().context("reading a disk")?;
+        ensure!(output.status.success(), "debugfs ended with {}", output.status);
         Ok(output.stdout)
     }
 }

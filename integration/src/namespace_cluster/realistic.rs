@@ -67,15 +67,10 @@ impl NamespaceCluster {
         let found = self.machines.get(&machine);
         let found = found.with_context(|| format!("there is a machine {machine}"))?;
         let mut command = Command::from(found.typed(&self.network, program));
-        command
-            .args(arguments)
-            .stdin(Stdio::null())
-            .kill_on_drop(true);
+        command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
         let what = || format!("{program} {} on machine {machine}", arguments.join(" "));
-        let output = tokio::time::timeout(default_timeout(), command.output())
-            .await
-            .with_context(what)?
-            .with_context(what)?;
+        let output =
+            tokio::time::timeout(default_timeout(), command.output()).await.with_context(what)?.with_context(what)?;
         Ok(PmOutput {
             code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -105,10 +100,7 @@ impl NamespaceCluster {
     pub fn crashes(&self, machine: u8) -> Result<usize> {
         let output = machine::output(self.directory(), machine);
         let output = std::fs::read_to_string(output).context("reading what an agent said")?;
-        Ok(output
-            .lines()
-            .filter(|line| line.starts_with(CRASH_PREFIX))
-            .count())
+        Ok(output.lines().filter(|line| line.starts_with(CRASH_PREFIX)).count())
     }
 
     /// Installs `pm` on a machine again, for the next start of its agent.

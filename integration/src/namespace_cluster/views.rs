@@ -23,12 +23,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 /// The nodes that vote.
 pub(super) fn voters(status: &ClusterStatus) -> Vec<NodeId> {
-    status
-        .members
-        .iter()
-        .filter(|member| member.part == MemberPart::Voter)
-        .map(|member| member.node)
-        .collect()
+    status.members.iter().filter(|member| member.part == MemberPart::Voter).map(|member| member.node).collect()
 }
 
 impl NamespaceCluster {
@@ -37,10 +32,7 @@ impl NamespaceCluster {
     /// # Errors
     /// If they do not agree in time.
     pub async fn leader_among(&self, machines: &[u8]) -> Result<u8> {
-        let clients = machines
-            .iter()
-            .map(|machine| self.client_of(*machine))
-            .collect::<Result<Vec<_>>>()?;
+        let clients = machines.iter().map(|machine| self.client_of(*machine)).collect::<Result<Vec<_>>>()?;
         let leader = eventually("one leads and all say so", || async {
             let mut seen = None;
             for client in &clients {
@@ -51,9 +43,7 @@ impl NamespaceCluster {
                 }
             }
             let (leader, _) = seen?;
-            let is_among = self
-                .machine_of(leader)
-                .is_ok_and(|found| machines.contains(&found));
+            let is_among = self.machine_of(leader).is_ok_and(|found| machines.contains(&found));
             is_among.then_some(leader)
         })
         .await?;
@@ -89,10 +79,7 @@ impl NamespaceCluster {
     /// # Errors
     /// If it fails; the error contains its output.
     pub async fn deploy(&self, application: &TestApp) -> Result<()> {
-        self.pm(&["deploy", application.argument()?])
-            .await?
-            .success()
-            .map(|_| ())
+        self.pm(&["deploy", application.argument()?]).await?.success().map(|_| ())
     }
 
     /// An application of workspace `default`.
@@ -117,23 +104,15 @@ impl NamespaceCluster {
     /// # Errors
     /// If that takes too long; the error describes the state.
     pub async fn wait_for_exactly(&self, name: &str, count: usize, not_on: &[u8]) -> Result<()> {
-        let avoided = not_on
-            .iter()
-            .map(|machine| self.node(*machine))
-            .collect::<Result<Vec<_>>>()?;
+        let avoided = not_on.iter().map(|machine| self.node(*machine)).collect::<Result<Vec<_>>>()?;
         // Do not ask machines that are cut off: they would answer late or not at all.
         let client = self.client_of_all(&self.pacemakers_except(not_on))?;
         let running = eventually("exactly the wanted instances run", || async {
             let instances = tokio::time::timeout(ANSWER_LIMIT, instances(&client, name));
             let instances = instances.await.ok()?.ok()?;
-            let running: Vec<_> = instances
-                .iter()
-                .filter(|instance| instance.state == InstanceState::Running)
-                .collect();
-            let is_exact = running.len() == count
-                && running
-                    .iter()
-                    .all(|instance| !avoided.contains(&instance.node));
+            let running: Vec<_> =
+                instances.iter().filter(|instance| instance.state == InstanceState::Running).collect();
+            let is_exact = running.len() == count && running.iter().all(|instance| !avoided.contains(&instance.node));
             is_exact.then_some(())
         })
         .await;
@@ -200,13 +179,7 @@ impl NamespaceCluster {
     pub async fn wait_healthy(&self) -> Result<()> {
         let client = self.client()?;
         let healthy = eventually("all is well", || async {
-            client
-                .cluster_status()
-                .await
-                .ok()?
-                .problems
-                .is_empty()
-                .then_some(())
+            client.cluster_status().await.ok()?.problems.is_empty().then_some(())
         });
         match healthy.await {
             Ok(()) => Ok(()),
@@ -218,12 +191,7 @@ impl NamespaceCluster {
     ///
     /// # Errors
     /// If the router does not respond.
-    pub async fn overload(
-        &self,
-        machine: u8,
-        name: &str,
-        seconds: u32,
-    ) -> Result<Vec<HttpResponse>> {
+    pub async fn overload(&self, machine: u8, name: &str, seconds: u32) -> Result<Vec<HttpResponse>> {
         let requests = (0..seconds * 4).map(|number| async move {
             lasts(Duration::from_millis(250) * number).await;
             self.get(machine, name, "/slow").await
@@ -238,9 +206,7 @@ impl NamespaceCluster {
     pub async fn runs_on(&self, name: &str, machines: usize) -> Result<()> {
         eventually(&format!("`{name}` runs on {machines} machines"), || async {
             let instances = self.instances(name).await.ok()?;
-            let is_steady = instances
-                .iter()
-                .all(|one| one.state == InstanceState::Running && !one.is_moving);
+            let is_steady = instances.iter().all(|one| one.state == InstanceState::Running && !one.is_moving);
             let nodes: BTreeSet<NodeId> = instances.iter().map(|one| one.node).collect();
             (is_steady && nodes.len() == machines).then_some(())
         })

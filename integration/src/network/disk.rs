@@ -20,8 +20,7 @@ const BALLAST: &str = "ballast";
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))";
 /// Freezes the disk until the input is closed, so that it thaws if the test dies.
-const STALL: &str =
-    r#"fsfreeze --freeze "$0" && echo stalled && read -r; fsfreeze --unfreeze "$0""#;
+const STALL: &str = r#"fsfreeze --freeze "$0" && echo stalled && read -r; fsfreeze --unfreeze "$0""#;
 /// Freezes the disk repeatedly for half a second, with short breaks. It ends in the same way.
 const SLOW_DOWN: &str = r#"echo crawls
 while read -r -t 0.02; [ $? -gt 128 ]; do
@@ -50,18 +49,13 @@ impl Disk {
         let image = directory.with_extension("disk");
         let file = File::create_new(&image).context("making a disk")?;
         file.set_len(mebibytes << 20).context("making a disk")?;
-        let content = directory
-            .to_str()
-            .context("the directory's name is UTF-8")?;
+        let content = directory.to_str().context("the directory's name is UTF-8")?;
         let name = image.to_str().context("the disk's name is UTF-8")?;
         run("mkfs.ext4", &["-q", "-F", "-m", "0", "-d", content, name])?;
         // Empty the directory, so that its files are not mistaken for those on the disk.
         std::fs::remove_dir_all(directory).context("emptying what the disk replaces")?;
         std::fs::create_dir(directory).context("making the place of a disk")?;
-        Ok(Self {
-            image,
-            directory: directory.to_owned(),
-        })
+        Ok(Self { image, directory: directory.to_owned() })
     }
 
     /// The image file and the mount point.
@@ -134,10 +128,7 @@ impl Disk {
     /// # Errors
     /// When one has for longer than the patience.
     pub async fn wait_released(&self) -> Result<()> {
-        eventually("the disk is unmounted", || async {
-            (!self.is_attached()).then_some(())
-        })
-        .await
+        eventually("the disk is unmounted", || async { (!self.is_attached()).then_some(()) }).await
     }
 
     fn is_attached(&self) -> bool {
@@ -176,14 +167,8 @@ impl Stall {
         let output = child.stdout.take().context("the output is piped")?;
         let stall = Self(child);
         let mut text = String::new();
-        BufReader::new(output)
-            .read_line(&mut text)
-            .context("stalling a disk")?;
-        ensure!(
-            !text.is_empty(),
-            "the disk at {} does not stall",
-            path.display()
-        );
+        BufReader::new(output).read_line(&mut text).context("stalling a disk")?;
+        ensure!(!text.is_empty(), "the disk at {} does not stall", path.display());
         Ok(stall)
     }
 }

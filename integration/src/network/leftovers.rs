@@ -10,10 +10,7 @@ use super::{NAMESPACES, PREFIX, lock, processes};
 
 /// Removes all networks whose numbers are free.
 pub(super) fn remove() -> Result<()> {
-    let numbers: BTreeSet<u8> = namespaces()?
-        .iter()
-        .filter_map(|name| number_of(name))
-        .collect();
+    let numbers: BTreeSet<u8> = namespaces()?.iter().filter_map(|name| number_of(name)).collect();
     for number in numbers {
         if let Some(_lock) = lock(number)? {
             remove_number(number)?;
@@ -24,10 +21,7 @@ pub(super) fn remove() -> Result<()> {
 
 /// Removes the network with a number that the caller has reserved, and all processes in it.
 pub(super) fn remove_number(number: u8) -> Result<()> {
-    let names: Vec<String> = namespaces()?
-        .into_iter()
-        .filter(|name| number_of(name) == Some(number))
-        .collect();
+    let names: Vec<String> = namespaces()?.into_iter().filter(|name| number_of(name) == Some(number)).collect();
     processes::end_all(&names)?;
     // Deleting the switch's namespace deletes the cables too, but only after a delay.
     let cable = format!("{PREFIX}{number}");
@@ -45,9 +39,7 @@ fn namespaces() -> Result<Vec<String>> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(error) => return Err(error).context("listing the namespaces"),
     };
-    Ok(entries
-        .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
-        .collect())
+    Ok(entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect())
 }
 
 fn number_of(namespace: &str) -> Option<u8> {

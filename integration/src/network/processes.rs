@@ -29,10 +29,7 @@ impl ProcessHandle {
     /// The command line, with spaces between the arguments; empty if the process has exited.
     pub fn command_line(&self) -> String {
         let text = std::fs::read(format!("/proc/{}/cmdline", self.id)).unwrap_or_default();
-        let words: Vec<_> = text
-            .split(|byte| *byte == 0)
-            .map(String::from_utf8_lossy)
-            .collect();
+        let words: Vec<_> = text.split(|byte| *byte == 0).map(String::from_utf8_lossy).collect();
         words.join(" ").trim_end().to_owned()
     }
 
@@ -64,10 +61,8 @@ pub(super) fn in_namespace(namespace: &str) -> Result<Vec<ProcessHandle>> {
         all.extend(id.and_then(|id| Some((id, network_of(id)?))));
     }
     let marker = format!(" - tmpfs {namespace} ");
-    let is_marked = |id| {
-        std::fs::read_to_string(format!("/proc/{id}/mountinfo"))
-            .is_ok_and(|mounts| mounts.contains(&marker))
-    };
+    let is_marked =
+        |id| std::fs::read_to_string(format!("/proc/{id}/mountinfo")).is_ok_and(|mounts| mounts.contains(&marker));
     let wanted: BTreeSet<u64> = all
         .iter()
         .filter(|(id, network)| *network == target_inode || is_marked(*id))

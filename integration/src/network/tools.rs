@@ -25,11 +25,7 @@ pub(super) fn ip_batch(namespace: Option<&str>, lines: &[String]) -> Result<()> 
 
 /// Runs `nft` commands in a namespace.
 pub(super) fn nft(namespace: &str, commands: &str) -> Result<()> {
-    run_with(
-        "ip",
-        &["netns", "exec", namespace, "nft", "-f", "-"],
-        commands,
-    )
+    run_with("ip", &["netns", "exec", namespace, "nft", "-f", "-"], commands)
 }
 
 fn run_with(program: &str, arguments: &[&str], input: &str) -> Result<()> {

@@ -64,91 +64,65 @@ programs! {
 }
 
 /// The rights to mount file systems and create networks, which root lacks in most containers.
-pub const ROOT: Need = new(
-    "root",
-    "run the tests as root, in a container with `--privileged`",
-    || succeeds("unshare", &["--mount", "--net", "true"]),
-);
+pub const ROOT: Need = new("root", "run the tests as root, in a container with `--privileged`", || {
+    succeeds("unshare", &["--mount", "--net", "true"])
+});
 /// A kernel that enforces the profiles of AppArmor. CI may skip this test, because it also runs in user-mode Linux.
 pub const APPARMOR: Need = Need {
     is_optional: true,
-    ..new(
-        "AppArmor",
-        "boot with `security=apparmor`; `--all` also runs this test in user-mode Linux",
-        || existing("/sys/kernel/security/apparmor"),
-    )
+    ..new("AppArmor", "boot with `security=apparmor`; `--all` also runs this test in user-mode Linux", || {
+        existing("/sys/kernel/security/apparmor")
+    })
 };
 /// A memory controller below which a test can put a whole cluster. In version 2, instances are outside of it.
 /// CI may skip this test, because `heart` has a smaller one for both versions.
 pub const MEMORY_CGROUP_V1: Need = Need {
     is_optional: true,
-    ..new(
-        "cgroups of version 1",
-        "boot with `systemd.unified_cgroup_hierarchy=0`",
-        || existing("/sys/fs/cgroup/memory/memory.limit_in_bytes"),
-    )
+    ..new("cgroups of version 1", "boot with `systemd.unified_cgroup_hierarchy=0`", || {
+        existing("/sys/fs/cgroup/memory/memory.limit_in_bytes")
+    })
 };
 /// The device that turns files into disks.
-pub const LOOP_DEVICES: Need = new("loop devices", "modprobe loop", || {
-    existing("/dev/loop-control")
-});
+pub const LOOP_DEVICES: Need = new("loop devices", "modprobe loop", || existing("/dev/loop-control"));
 /// The directory with the programs of the system's newest PostgreSQL.
 pub const POSTGRES: Need = new("PostgreSQL", "apt-get install postgresql", || {
     let programs = entries("/usr/lib/postgresql").map(|version| version.join("bin"));
     programs.filter(|path| path.join("postgres").exists()).max()
 });
 /// The installation to which tests upgrade the system's PostgreSQL.
-pub const POSTGRES_17: Need = new("PostgreSQL 17 and an older one", INSTALL, || {
-    existing("/opt/paasmaker-tests/postgresql-17")
-});
+pub const POSTGRES_17: Need =
+    new("PostgreSQL 17 and an older one", INSTALL, || existing("/opt/paasmaker-tests/postgresql-17"));
 /// The builder of Dockerfiles, as a node fetches it.
 pub const BUILDKIT: Need = new("BuildKit", INSTALL, || cached("buildkit"));
 /// The storage of a registry with the image `mongo:8.0`.
-pub const MONGODB_IMAGE: Need = new("an image of MongoDB", INSTALL, || {
-    cached("mongodb-registry")
-});
+pub const MONGODB_IMAGE: Need = new("an image of MongoDB", INSTALL, || cached("mongodb-registry"));
 /// The same with a stand-in for `redmine:6.1`.
-pub const REDMINE_IMAGE: Need = new(
-    "an image of Redmine",
-    "scripts/install-test-tools --soak",
-    || cached("redmine-registry"),
-);
+pub const REDMINE_IMAGE: Need =
+    new("an image of Redmine", "scripts/install-test-tools --soak", || cached("redmine-registry"));
 /// The program, whose name has its version.
 pub const PHP_FPM: Need = new("php-fpm", "apt-get install php-fpm", || {
     entries("/usr/sbin").find(|path| path.to_string_lossy().contains("/php-fpm"))
 });
 /// Python's virtual environments.
-pub const VENV: Need = new("Python's venv", "apt-get install python3-venv", || {
-    succeeds("python3", &["-c", "import ensurepip"])
-});
+pub const VENV: Need =
+    new("Python's venv", "apt-get install python3-venv", || succeeds("python3", &["-c", "import ensurepip"]));
 /// A mail server, for the system's Python.
-pub const AIOSMTPD: Need = new("aiosmtpd", "apt-get install python3-aiosmtpd", || {
-    succeeds("/usr/bin/python3", &["-c", "import aiosmtpd"])
-});
+pub const AIOSMTPD: Need =
+    new("aiosmtpd", "apt-get install python3-aiosmtpd", || succeeds("/usr/bin/python3", &["-c", "import aiosmtpd"]));
 /// A client of MongoDB, for the system's Python.
-pub const PYMONGO: Need = new("PyMongo", "apt-get install python3-pymongo", || {
-    succeeds("/usr/bin/python3", &["-c", "import pymongo"])
-});
+pub const PYMONGO: Need =
+    new("PyMongo", "apt-get install python3-pymongo", || succeeds("/usr/bin/python3", &["-c", "import pymongo"]));
 /// The system's time zones.
-pub const TIME_ZONES: Need = new("time zones", "apt-get install tzdata", || {
-    existing("/usr/share/zoneinfo/Europe/Berlin")
-});
+pub const TIME_ZONES: Need =
+    new("time zones", "apt-get install tzdata", || existing("/usr/share/zoneinfo/Europe/Berlin"));
 /// The root file system of an empty server.
-pub const DEBIAN_SERVER: Need = new("an empty Debian server", INSTALL, || {
-    cached("server-bookworm")
-});
+pub const DEBIAN_SERVER: Need = new("an empty Debian server", INSTALL, || cached("server-bookworm"));
 /// The same with Debian 13.
-pub const DEBIAN_13_SERVER: Need = new(
-    "an empty server with Debian 13",
-    "scripts/install-test-tools --soak",
-    || cached("server-trixie"),
-);
+pub const DEBIAN_13_SERVER: Need =
+    new("an empty server with Debian 13", "scripts/install-test-tools --soak", || cached("server-trixie"));
 /// The root file system and the kernel of a virtual machine with Debian 13.
-pub const VIRTUAL_SERVER: Need = new(
-    "a virtual server with Debian 13",
-    "scripts/install-test-tools --soak",
-    || cached("virtual-trixie"),
-);
+pub const VIRTUAL_SERVER: Need =
+    new("a virtual server with Debian 13", "scripts/install-test-tools --soak", || cached("virtual-trixie"));
 /// The programs of a server with buckets, accounts and DNS zones.
 pub const MOTO: Need = new("moto", INSTALL, || cached("moto/bin"));
 /// A Python with the official client of the Model Context Protocol.
@@ -158,25 +132,20 @@ pub const GITEA: Need = new("Gitea", INSTALL, || cached("gitea/bin/gitea"));
 /// The installer of toolchains: its wheels in `wheels`, and its module in `lib`.
 pub const RATTLER: Need = new("py-rattler", INSTALL, || cached("rattler"));
 /// The program that writes a client from the API's document.
-pub const CLIENT_GENERATOR: Need = new("openapi-python-client", INSTALL, || {
-    cached("openapi-python-client/bin/openapi-python-client")
-});
+pub const CLIENT_GENERATOR: Need =
+    new("openapi-python-client", INSTALL, || cached("openapi-python-client/bin/openapi-python-client"));
 /// The directory with the packages of an identity provider.
 pub const OIDC_PROVIDER: Need = new("oidc-provider", INSTALL, || cached("oidc-provider"));
 /// The directory with the packages that drive a browser.
 pub const PLAYWRIGHT: Need = new("Playwright", INSTALL, || cached("playwright"));
 /// The directory with the programs of released versions, which are too large for the repository.
-pub const RELEASED_PROGRAMS: Need = new(
-    "the released programs",
-    "set PM_TEST_RELEASED_PROGRAMS (docs/development/testing.md)",
-    || existing(env::var_os("PM_TEST_RELEASED_PROGRAMS")?),
-);
+pub const RELEASED_PROGRAMS: Need =
+    new("the released programs", "set PM_TEST_RELEASED_PROGRAMS (docs/development/testing.md)", || {
+        existing(env::var_os("PM_TEST_RELEASED_PROGRAMS")?)
+    });
 
 /// Sandboxes, as a running heart reports them.
-pub const SANDBOXES: Need = observed(
-    "sandboxes",
-    "run the tests as root, or allow user namespaces",
-);
+pub const SANDBOXES: Need = observed("sandboxes", "run the tests as root, or allow user namespaces");
 /// Control groups, as a running heart reports them.
 pub const CONTROL_GROUPS: Need = observed("control groups", ROOT.remedy);
 /// A system that lacks the package which a test installs for an application.
@@ -187,27 +156,16 @@ pub const TOKIO_UNSTABLE: Need = observed("the flags of .cargo/config.toml", "un
 /// Project quotas. CI may skip these tests, because they also run in user-mode Linux, whose disk has quotas.
 pub const QUOTAS: Need = Need {
     is_optional: true,
-    ..observed(
-        "disk quotas",
-        "mount TMPDIR with `prjquota`; `--all` also runs these tests in user-mode Linux",
-    )
+    ..observed("disk quotas", "mount TMPDIR with `prjquota`; `--all` also runs these tests in user-mode Linux")
 };
 /// A processor on which Debian's user-mode Linux boots. CI may skip these tests, because it cannot choose one.
 pub const KNOWN_PROCESSOR: Need = Need {
     is_optional: true,
-    ..observed(
-        "a processor that user-mode Linux supports",
-        "install a newer user-mode-linux",
-    )
+    ..observed("a processor that user-mode Linux supports", "install a newer user-mode-linux")
 };
 
 const fn new(name: &'static str, remedy: &'static str, find: fn() -> Option<PathBuf>) -> Need {
-    Need {
-        name,
-        remedy,
-        find,
-        is_optional: false,
-    }
+    Need { name, remedy, find, is_optional: false }
 }
 
 /// A need that only the test itself can check, which then calls [`Need::skip`].
@@ -217,17 +175,8 @@ const fn observed(name: &'static str, remedy: &'static str) -> Need {
 
 /// Finds a program of the system. Sandboxes would not see one in a home directory.
 fn program(name: &str) -> Option<PathBuf> {
-    let directories = [
-        "/usr/local/sbin",
-        "/usr/local/bin",
-        "/usr/sbin",
-        "/usr/bin",
-        "/sbin",
-        "/bin",
-    ];
-    directories
-        .iter()
-        .find_map(|directory| existing(Path::new(directory).join(name)))
+    let directories = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+    directories.iter().find_map(|directory| existing(Path::new(directory).join(name)))
 }
 
 fn succeeds(program: &str, arguments: &[&str]) -> Option<PathBuf> {
@@ -244,9 +193,5 @@ fn existing(path: impl Into<PathBuf>) -> Option<PathBuf> {
 }
 
 fn entries(directory: &str) -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(directory)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }

@@ -45,10 +45,7 @@ impl PortRange {
 
     fn starting_at(first: u16) -> Option<Self> {
         let name = net::SocketAddr::from_abstract_name(format!("paasmaker-test-ports-{first}"));
-        let range = Self {
-            ports: first..=first + WIDTH - 1,
-            _lock: UnixDatagram::bind_addr(&name.ok()?).ok()?,
-        };
+        let range = Self { ports: first..=first + WIDTH - 1, _lock: UnixDatagram::bind_addr(&name.ok()?).ok()? };
         range.ports().all(host::port::is_free).then_some(range)
     }
 

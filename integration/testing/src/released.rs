@@ -29,21 +29,10 @@ impl Released {
     /// A version with restores that need only the backup, and with backups of the cluster after each change.
     pub const SIXTH: Self = Self { protocol: 6 };
     /// All of them, the oldest first.
-    pub const ALL: [Self; 6] = [
-        Self::FIRST,
-        Self::SECOND,
-        Self::THIRD,
-        Self::FOURTH,
-        Self::FIFTH,
-        Self::SIXTH,
-    ];
+    pub const ALL: [Self; 6] = [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH, Self::FIFTH, Self::SIXTH];
 
     fn file(self, name: &str) -> String {
-        format!(
-            "{}/../released/format-{}/{name}",
-            env!("CARGO_MANIFEST_DIR"),
-            self.protocol
-        )
+        format!("{}/../released/format-{}/{name}", env!("CARGO_MANIFEST_DIR"), self.protocol)
     }
 
     /// An interface as text.
@@ -59,14 +48,9 @@ impl Released {
     /// # Errors
     /// If it cannot be unpacked.
     pub fn program(self, directory: &Path) -> io::Result<PathBuf> {
-        let packed = need::RELEASED_PROGRAMS
-            .path()
-            .join(format!("format-{}/pm.xz", self.protocol));
+        let packed = need::RELEASED_PROGRAMS.path().join(format!("format-{}/pm.xz", self.protocol));
         let program = directory.join(format!("pm-of-release-{}", self.protocol));
-        run(Command::new("xz")
-            .arg("-dc")
-            .arg(packed)
-            .stdout(File::create(&program)?))?;
+        run(Command::new("xz").arg("-dc").arg(packed).stdout(File::create(&program)?))?;
         fs::set_permissions(&program, Permissions::from_mode(0o755))?;
         Ok(program)
     }
@@ -77,9 +61,7 @@ impl Released {
     /// If it cannot be unpacked.
     pub fn data(self, kind: &str, directory: &Path) -> io::Result<()> {
         let packed = self.file(&format!("{kind}.tar.xz"));
-        run(Command::new("tar")
-            .args(["-xJf", &packed, "-C"])
-            .arg(directory))
+        run(Command::new("tar").args(["-xJf", &packed, "-C"]).arg(directory))
     }
 }
 

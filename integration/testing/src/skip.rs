@@ -37,10 +37,7 @@ impl Need {
     ///
     /// # Panics
     /// In CI, unless the need is optional. Also outside nextest, where other tests share the process.
-    #[expect(
-        clippy::print_stderr,
-        reason = "Rust's tests have no other way to skip at run time"
-    )]
+    #[expect(clippy::print_stderr, reason = "Rust's tests have no other way to skip at run time")]
     pub fn skip(self) -> ! {
         let Self { name, remedy, .. } = self;
         let is_counted = env::var_os("NEXTEST").is_some();
@@ -63,12 +60,7 @@ mod tests {
     #[test]
     fn a_skip_is_reported_and_fails_where_it_is_forbidden_or_would_not_be_counted() {
         if let Ok(kind) = env::var(CHILD) {
-            require(&[Need {
-                name: "tea",
-                remedy: "boil water",
-                find: || None,
-                is_optional: kind == "optional",
-            }]);
+            require(&[Need { name: "tea", remedy: "boil water", find: || None, is_optional: kind == "optional" }]);
             panic!("the test continued");
         }
         for (kind, variables, is_skipped) in [
@@ -78,15 +70,9 @@ mod tests {
             ("optional", &[], false),
         ] {
             let mut child = Command::new(env::current_exe().unwrap());
-            child
-                .args(["a_skip_is_reported", "--nocapture"])
-                .env_clear()
-                .env(CHILD, kind);
+            child.args(["a_skip_is_reported", "--nocapture"]).env_clear().env(CHILD, kind);
 
-            let output = child
-                .envs(variables.iter().map(|name| (name, "1")))
-                .output()
-                .unwrap();
+            let output = child.envs(variables.iter().map(|name| (name, "1"))).output().unwrap();
 
             let text = String::from_utf8_lossy(&output.stderr);
             assert!(text.contains("needs tea: boil water"), "{text}");

@@ -24,10 +24,7 @@ impl SmallDisk {
     /// Mounts one on an existing directory.
     pub fn mount(path: &Path, bytes: usize) -> Self {
         mount_tmpfs(path, bytes, MsFlags::empty());
-        Self {
-            path: path.to_owned(),
-            directory: None,
-        }
+        Self { path: path.to_owned(), directory: None }
     }
 
     /// The mount point.
@@ -51,6 +48,5 @@ impl Drop for SmallDisk {
 
 fn mount_tmpfs(path: &Path, bytes: usize, flags: MsFlags) {
     let options = format!("size={bytes}");
-    mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some(&*options))
-        .expect("root can mount a tmpfs");
+    mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some(&*options)).expect("root can mount a tmpfs");
 }

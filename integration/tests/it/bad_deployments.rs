@@ -65,19 +65,10 @@ const FAULTS: [(&str, &[&str]); 17] = [
     ("sleeps", &["did not listen on port"]),
     ("memory", &["used more than its 250 MiB of memory"]),
     ("forks", &["more than its 30 processes and threads"]),
-    (
-        "disk",
-        &["of files in addition to its package", "its limit is 5 MiB"],
-    ),
-    (
-        "long-line",
-        &["exited with code 1", "is where it went wrong"],
-    ),
+    ("disk", &["of files in addition to its package", "its limit is 5 MiB"]),
+    ("long-line", &["exited with code 1", "is where it went wrong"]),
     ("bytes", &["exited with code 1", "closed"]),
-    (
-        "unhealthy",
-        &["/up answered with status 500: relation users does not exist"],
-    ),
+    ("unhealthy", &["/up answered with status 500: relation users does not exist"]),
     ("redirects-away", &["/up answered with status 404"]),
     ("hangs", &["/up did not answer"]),
     ("no-program", &["no-such-program"]),
@@ -100,10 +91,7 @@ fn version(fault: &str) -> Result<TestApp> {
     let set: [(&str, Value); 4] = [
         ("runtime/parameters/start_timeout", timeout.into()),
         ("health", json!({"path": "/up", "timeout": "1s"})),
-        (
-            "limits",
-            json!({"memory": "250M", "pids": 30, "disk": "5M"}),
-        ),
+        ("limits", json!({"memory": "250M", "pids": 30, "disk": "5M"})),
         ("stop", json!({"grace": "1s"})),
     ];
     for (name, value) in set {
@@ -172,10 +160,7 @@ async fn crash_is_rolled_back(dev: DevProcess) -> Result<()> {
     assert!(status.contains("exited with code 7"), "{status}");
     assert!(status.contains("out of ideas"), "{status}");
     let jobs = dev.pm(&["job", "list"]).await?.success()?.stdout;
-    assert!(
-        jobs.contains("rollback") && jobs.contains("paasmaker"),
-        "{jobs}"
-    );
+    assert!(jobs.contains("rollback") && jobs.contains("paasmaker"), "{jobs}");
     dev.mark_passed();
     Ok(())
 }

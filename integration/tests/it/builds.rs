@@ -27,21 +27,11 @@ instances:
 async fn unavailable_runtime_version_is_refused_before_the_upload() -> Result<()> {
     let dev = DevProcess::start().await?;
     let source = tempfile::tempdir()?;
-    fs::write(
-        source.path().join("manifest.yml"),
-        MANIFEST.replace("static, version: 1", "php, version: 6"),
-    )?;
+    fs::write(source.path().join("manifest.yml"), MANIFEST.replace("static, version: 1", "php, version: 6"))?;
 
-    let output = dev
-        .pm(&["deploy", &source.path().display().to_string()])
-        .await?
-        .failure()?
-        .stderr;
+    let output = dev.pm(&["deploy", &source.path().display().to_string()]).await?.failure()?.stderr;
 
-    assert!(
-        output.contains("install it on a node") && !output.contains("uploading"),
-        "{output}"
-    );
+    assert!(output.contains("install it on a node") && !output.contains("uploading"), "{output}");
     dev.mark_passed();
     Ok(())
 }
@@ -54,31 +44,18 @@ mod gate {
         let dev = DevProcess::start().await?;
         let source = tempfile::tempdir()?;
         fs::write(source.path().join("manifest.yml"), MANIFEST)?;
-        dev.pm(&["env", "set", "shop", "API=old"])
-            .await?
-            .success()?;
-        dev.pm(&["deploy", &source.path().display().to_string()])
-            .await?
-            .success()?;
+        dev.pm(&["env", "set", "shop", "API=old"]).await?.success()?;
+        dev.pm(&["deploy", &source.path().display().to_string()]).await?.success()?;
         source.close()?;
 
-        let output = dev
-            .pm(&["env", "set", "shop", "API=new"])
-            .await?
-            .success()?
-            .stderr;
-        assert!(
-            output.contains("read API") && output.contains("`pm deploy --rebuild shop`"),
-            "{output}"
-        );
+        let output = dev.pm(&["env", "set", "shop", "API=new"]).await?.success()?.stderr;
+        assert!(output.contains("read API") && output.contains("`pm deploy --rebuild shop`"), "{output}");
         assert_eq!(body(&dev, "shop").await?, "old old");
 
         dev.pm(&["deploy", "--rebuild", "shop"]).await?.success()?;
         assert_eq!(body(&dev, "shop").await?, "old new");
 
-        dev.pm(&["deploy", "--rebuild", "--clean", "shop"])
-            .await?
-            .success()?;
+        dev.pm(&["deploy", "--rebuild", "--clean", "shop"]).await?.success()?;
         assert_eq!(body(&dev, "shop").await?, "new new");
         dev.mark_passed();
         Ok(())
@@ -109,14 +86,7 @@ mod soak {
                 fs::write(source.path().join(name), text)?;
             }
 
-            dev.pm(&[
-                "deploy",
-                &source.path().display().to_string(),
-                "--name",
-                "shop",
-            ])
-            .await?
-            .success()?;
+            dev.pm(&["deploy", &source.path().display().to_string(), "--name", "shop"]).await?.success()?;
             dev.pm(&["restart", "shop"]).await?.success()?;
 
             let page = body(&dev, "shop").await?;

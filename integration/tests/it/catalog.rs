@@ -26,10 +26,8 @@ async fn pm(dev: &DevProcess, line: &str) -> Result<String> {
 /// Installs the released form of a recipe, with an older version if its script names one, and updates it.
 async fn check_update(name: &str) -> Result<()> {
     let mirror = Mirror::start(Ipv4Addr::LOCALHOST).await?;
-    let options = DevOptions {
-        arguments: vec![format!("--toolchains={}/conda-forge", mirror.url)],
-        ..DevOptions::default()
-    };
+    let options =
+        DevOptions { arguments: vec![format!("--toolchains={}/conda-forge", mirror.url)], ..DevOptions::default() };
     let dev = DevProcess::start_with(options).await?;
     let site = Site::Dev(&dev);
     if testing::Tier::current() == testing::Tier::Soak {
@@ -74,25 +72,14 @@ instances: [{name: web, runtime: {plugin: paasmaker.runtime.static, version: 1, 
 #[tokio::test]
 async fn templates_get_the_variables_of_each_process_as_text() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let page =
-        async || Ok::<_, anyhow::Error>(dev.get(&DevProcess::host("form"), "/").await?.text());
+    let page = async || Ok::<_, anyhow::Error>(dev.get(&DevProcess::host("form"), "/").await?.text());
 
-    pm(
-        &dev,
-        &format!(
-            "deploy {}",
-            write(&dev, "form", &[("manifest.yml", TEMPLATES)])?
-        ),
-    )
-    .await?;
+    pm(&dev, &format!("deploy {}", write(&dev, "form", &[("manifest.yml", TEMPLATES)])?)).await?;
 
     let expected = "it's $(false) 'a'  *, `$NAME`, no $(false) 'one'!";
     assert_eq!(page().await?, expected);
     assert_eq!(pm(&dev, "run form -- cat data/index.html").await?, expected);
-    assert_eq!(
-        pm(&dev, "run form -- stat -c %a '/tmp/a b/port'").await?,
-        "600\n"
-    );
+    assert_eq!(pm(&dev, "run form -- stat -c %a '/tmp/a b/port'").await?, "600\n");
     pm(&dev, "env set form UNSET=set").await?;
     assert!(page().await?.ends_with("set!set"));
     dev.mark_passed();
@@ -127,14 +114,8 @@ mod gate {
     /// X1
     #[tokio::test]
     async fn failed_checksum_ended_support_and_a_hole_are_reported() -> Result<()> {
-        let (dev, receivers) = (
-            DevProcess::start().await?,
-            Receivers::start("127.0.0.1").await?,
-        );
-        receivers
-            .add(&dev.config_home(), "/hook", &["webhook"])
-            .await?
-            .success()?;
+        let (dev, receivers) = (DevProcess::start().await?, Receivers::start("127.0.0.1").await?);
+        receivers.add(&dev.config_home(), "/hook", &["webhook"]).await?.success()?;
         let address = testing::reserved_address();
         let mut server = Command::new("python3");
         server.args([
@@ -147,21 +128,12 @@ mod gate {
             &write(&dev, "files", &[("a", "fetched")])?,
         ]);
         let _server = server.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
-        eventually("it listens", || async {
-            tokio::net::TcpStream::connect(address).await.ok()
-        })
-        .await?;
+        eventually("it listens", || async { tokio::net::TcpStream::connect(address).await.ok() }).await?;
         let install = async |content: &str| {
             let text = OLD
                 .replace("URL", &format!("http://{address}/a"))
                 .replace("SUM", Digest::of(content.as_bytes()).as_str());
-            dev.pm(&[
-                "install",
-                "gitea",
-                "--catalog",
-                &write(&dev, "catalog", &[("old.yml", &text)])?,
-            ])
-            .await
+            dev.pm(&["install", "gitea", "--catalog", &write(&dev, "catalog", &[("old.yml", &text)])?]).await
         };
 
         let refused = install("other").await?.failure()?.stderr;
@@ -169,28 +141,19 @@ mod gate {
 
         assert!(refused.contains("does not have the checksum"), "{refused}");
         for (path, text) in [("/", "it's $HOME"), ("/a%20b.txt", "fetched")] {
-            assert_eq!(
-                dev.get(&DevProcess::host("gitea"), path).await?.text(),
-                text
-            );
+            assert_eq!(dev.get(&DevProcess::host("gitea"), path).await?.text(), text);
         }
         let catalog = dev.directory().join("catalog").display().to_string();
-        let checked = dev
-            .pm(&["install", "--check", "--catalog", &catalog])
-            .await?;
+        let checked = dev.pm(&["install", "--check", "--catalog", &catalog]).await?;
         assert_eq!(checked.code, Some(3));
         for output in [installed, pm(&dev, "status").await?, checked.stdout] {
             assert!(
-                output.contains("no security fixes since 2001-02-03")
-                    && output.contains("CVE-2026-59774"),
+                output.contains("no security fixes since 2001-02-03") && output.contains("CVE-2026-59774"),
                 "{output}"
             );
         }
         let status = dev.pm(&["cluster", "status"]).await?.stdout;
-        assert!(
-            status.contains("Run `pm install gitea --update --name gitea`"),
-            "{status}"
-        );
+        assert!(status.contains("Run `pm install gitea --update --name gitea`"), "{status}");
         receivers.wait_for("/hook", "CVE-2026-59774").await?;
         dev.mark_passed();
         Ok(())
@@ -201,51 +164,27 @@ mod gate {
         require(&[need::POSTGRES]);
         let dev = DevProcess::start().await?;
         let install = async |version: &str, flags: &[&str]| {
-            let catalog = write(
-                &dev,
-                "catalog",
-                &[("notes.yml", &NOTES.replace("VERSION", version))],
-            )?;
-            dev.pm(&[&["install", "notes", "--catalog", &catalog], flags].concat())
-                .await
+            let catalog = write(&dev, "catalog", &[("notes.yml", &NOTES.replace("VERSION", version))])?;
+            dev.pm(&[&["install", "notes", "--catalog", &catalog], flags].concat()).await
         };
-        let page =
-            async |path: &str| Some(dev.get(&DevProcess::host("notes"), path).await.ok()?.text());
+        let page = async |path: &str| Some(dev.get(&DevProcess::host("notes"), path).await.ok()?.text());
         install("1", &[]).await?.success()?;
 
         let failed = install("2", &["--update"]).await?.failure()?;
 
-        assert!(
-            failed.stderr.contains("goes back to set 1"),
-            "{}",
-            failed.stderr
-        );
-        eventually("the old data is served", || async {
-            page("/").await.filter(|text| text == "1 8\n")
-        })
-        .await?;
+        assert!(failed.stderr.contains("goes back to set 1"), "{}", failed.stderr);
+        eventually("the old data is served", || async { page("/").await.filter(|text| text == "1 8\n") }).await?;
         install("3", &["--update"]).await?.success()?;
         assert_eq!(page("/").await.as_deref(), Some("1 8\n3 8\n"));
         let keys = page("/keys").await.context("it has keys")?;
         assert_eq!(keys.lines().next(), keys.lines().last());
         let query = "psql -Atc 'select n from releases' $DATABASE_URL";
-        assert_eq!(
-            dev.pm(&["run", "notes", "--", "sh", "-c", query])
-                .await?
-                .success()?
-                .stdout,
-            "1\n3\n"
-        );
+        assert_eq!(dev.pm(&["run", "notes", "--", "sh", "-c", query]).await?.success()?.stdout, "1\n3\n");
         let again = install("3", &["--update"]).await?.success()?;
         assert!(again.stdout.contains("is up to date"), "{}", again.stdout);
         let older = install("1", &["--update"]).await?.failure()?;
         assert!(older.stderr.contains("has the older 1"), "{}", older.stderr);
-        for line in [
-            "stop notes",
-            "service restore notes --all=2 --yes",
-            "rollback notes",
-            "start notes",
-        ] {
+        for line in ["stop notes", "service restore notes --all=2 --yes", "rollback notes", "start notes"] {
             pm(&dev, line).await?;
         }
         assert_eq!(page("/").await.as_deref(), Some("1 8\n"));

@@ -27,10 +27,7 @@ const LIFE_SECONDS: u64 = 30;
 /// A browser's view: no other names than the certificate's, no other roots than these.
 fn client(root: &str, address: SocketAddr) -> Result<Client> {
     let builder = Client::builder().no_proxy();
-    let builder = builder
-        .resolve(SHOP, address)
-        .resolve("one.shops.example.test", address)
-        .pool_max_idle_per_host(0);
+    let builder = builder.resolve(SHOP, address).resolve("one.shops.example.test", address).pool_max_idle_per_host(0);
     let root = Certificate::from_pem(root.as_bytes())?;
     Ok(builder.tls_certs_only([root]).build()?)
 }
@@ -55,28 +52,16 @@ async fn acme_client_follows_redirects_and_renewal_and_retry_hints() -> Result<(
     };
     let cluster = DevProcess::start_with(options).await?;
     let authority = Authority::start_with_proxies(&cluster).await?;
-    eventually("the sample runs", || async {
-        cluster.application("hello").await.ok()?.current
-    })
-    .await?;
+    eventually("the sample runs", || async { cluster.application("hello").await.ok()?.current }).await?;
     authority.is_used_by(&cluster).await?;
 
     for domain in [SHOP, LIMITED] {
-        cluster
-            .pm(&["domain", "add", "hello", domain])
-            .await?
-            .success()?;
+        cluster.pm(&["domain", "add", "hello", domain]).await?.success()?;
     }
 
-    eventually("a certificate for 90 days is replaced", || async {
-        authority.saw_replacement().then_some(())
-    })
-    .await?;
+    eventually("a certificate for 90 days is replaced", || async { authority.saw_replacement().then_some(()) }).await?;
     let again = eventually("the limit is recorded", || async {
-        let listed = cluster
-            .pm(&["cert", "list", "--format", "json"])
-            .await
-            .ok()?;
+        let listed = cluster.pm(&["cert", "list", "--format", "json"]).await.ok()?;
         let view: CertificatesView = listed.json().ok()?;
         view.missing
             .into_iter()
@@ -109,11 +94,7 @@ impl Visitors {
             }
             Ok(())
         });
-        Self {
-            answered,
-            stop,
-            visiting,
-        }
+        Self { answered, stop, visiting }
     }
 
     fn answered(&self) -> u64 {
@@ -134,18 +115,10 @@ mod gate {
         let hosts = vec![SHOP.to_owned(), "any.shops.example.test".to_owned()];
         require(&[need::ROOT, need::PEBBLE, need::CHROMIUM, need::CERTUTIL]);
         let hello = Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello");
-        let options = DevOptions {
-            https: true,
-            hosts,
-            deploy: Some(hello),
-            ..DevOptions::default()
-        };
+        let options = DevOptions { https: true, hosts, deploy: Some(hello), ..DevOptions::default() };
         let cluster = DevProcess::start_with(options).await?;
         let authority = Authority::start(&cluster, LIFE_SECONDS).await?;
-        eventually("the sample is there", || async {
-            cluster.application("hello").await.ok()
-        })
-        .await?;
+        eventually("the sample is there", || async { cluster.application("hello").await.ok() }).await?;
         // First, or the cluster itself would sign what is added.
         authority.is_used_by(&cluster).await?;
         for domain in [SHOP, ANY] {

@@ -38,10 +38,7 @@ async fn deployments_survive_kills_at_any_moment() -> Result<()> {
     let seed = seed()?;
     println!("repeat with {SEED_VARIABLE}={seed}");
     let mut random = seed;
-    let options = DevOptions {
-        watch_window: Some(1),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { watch_window: Some(1), ..DevOptions::default() };
     let mut dev = DevProcess::start_with(options).await?;
     let mut application = TestApp::site("survivor", "0")?;
     application.set("/instances/0/quantity", 2.into())?;
@@ -50,22 +47,11 @@ async fn deployments_survive_kills_at_any_moment() -> Result<()> {
 
     for round in 1..=ROUNDS {
         application.file("site/index.html", &round.to_string())?;
-        let output = dev
-            .pm(&[
-                "deploy",
-                application.argument()?,
-                "--detach",
-                "--format",
-                "json",
-            ])
-            .await?
-            .success()?;
+        let output = dev.pm(&["deploy", application.argument()?, "--detach", "--format", "json"]).await?.success()?;
         let job = output.json::<Value>()?["job"].to_string();
         let delay = Duration::from_millis(next(&mut random) % KILL_WITHIN_MS);
         // The moment is the test's input, not something that it waits for.
-        tokio::time::timeout(delay, std::future::pending::<()>())
-            .await
-            .ok();
+        tokio::time::timeout(delay, std::future::pending::<()>()).await.ok();
 
         dev.kill().await?;
         dev.spawn()?;
@@ -76,22 +62,15 @@ async fn deployments_survive_kills_at_any_moment() -> Result<()> {
             .success()
             .with_context(|| format!("round {round}, killed after {delay:?}"))?;
         let answer = body(&dev, "survivor").await?;
-        ensure!(
-            answer == round.to_string(),
-            "round {round} answers {answer}"
-        );
+        ensure!(answer == round.to_string(), "round {round} answers {answer}");
     }
 
     // Two instances of the last version run, each a shim and a server, and nothing else does.
     eventually("versions before are stopped", || async {
         let instances = dev.instances("survivor").await.ok()?;
-        let pids: Vec<u32> = instances
-            .iter()
-            .filter_map(|instance| instance.pid)
-            .collect();
+        let pids: Vec<u32> = instances.iter().filter_map(|instance| instance.pid).collect();
         let found = processes_of(&dev.data().join("heart/instances"));
-        let is_clean =
-            pids.len() == 2 && found.len() == 2 && pids.iter().all(|pid| found.contains(pid));
+        let is_clean = pids.len() == 2 && found.len() == 2 && pids.iter().all(|pid| found.contains(pid));
         is_clean.then_some(())
     })
     .await?;

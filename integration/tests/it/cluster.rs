@@ -43,13 +43,7 @@ use integration::{NamespaceCluster, TestApp, eventually, lasts};
 /// Three machines that each do everything.
 pub(crate) const THREE: [&str; 3] = [integration::ALL_ROLES; 3];
 /// Three pacemakers, and two machines that serve.
-const SPLIT_ROLES: [&str; 5] = [
-    "pacemaker",
-    "pacemaker",
-    "pacemaker",
-    "heart,router",
-    "heart,router",
-];
+const SPLIT_ROLES: [&str; 5] = ["pacemaker", "pacemaker", "pacemaker", "heart,router", "heart,router"];
 /// Three pacemakers and nothing else.
 const PACEMAKERS: [&str; 3] = ["pacemaker"; 3];
 
@@ -69,9 +63,8 @@ async fn package_is_on_disk(cluster: &NamespaceCluster, machine: u8) -> Result<(
     let packages = cluster.agent_data_dir(machine).join("heart/packages");
     eventually("the package is on disk", || async {
         let packages = std::fs::read_dir(&packages).ok()?.flatten();
-        let records: Vec<_> = packages
-            .filter_map(|package| std::fs::read_to_string(package.path().join("about.json")).ok())
-            .collect();
+        let records: Vec<_> =
+            packages.filter_map(|package| std::fs::read_to_string(package.path().join("about.json")).ok()).collect();
         let is_synced = |text: &String| text.contains("\"is_synced\":true");
         (!records.is_empty() && records.iter().all(is_synced)).then_some(())
     })
@@ -80,12 +73,8 @@ async fn package_is_on_disk(cluster: &NamespaceCluster, machine: u8) -> Result<(
 
 /// The instances' numbers and processes: the same as before when nothing moved.
 async fn placements(cluster: &NamespaceCluster) -> Result<Vec<(u64, Option<u32>)>> {
-    let mut found: Vec<_> = cluster
-        .instances("web")
-        .await?
-        .iter()
-        .map(|instance| (instance.id.0, instance.pid))
-        .collect();
+    let mut found: Vec<_> =
+        cluster.instances("web").await?.iter().map(|instance| (instance.id.0, instance.pid)).collect();
     found.sort_unstable();
     Ok(found)
 }

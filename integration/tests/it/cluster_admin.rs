@@ -15,9 +15,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{
-    Connection, PmOutput, PortRange, TestApp, default_timeout, eventually, pm_program,
-};
+use integration::{Connection, PmOutput, PortRange, TestApp, default_timeout, eventually, pm_program};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -168,8 +166,7 @@ impl Admin {
             let members = status["members"].as_array()?;
             let voters = members.iter().filter(|member| member["part"] == "voter");
             // A single machine is not well without backups elsewhere.
-            let is_expected =
-                |problem: &Value| count == 1 && problem.to_string().contains("pm cluster bucket");
+            let is_expected = |problem: &Value| count == 1 && problem.to_string().contains("pm cluster bucket");
             let is_well = status["problems"].as_array()?.iter().all(is_expected);
             (voters.count() == count && is_well).then_some(status)
         })
@@ -232,9 +229,7 @@ impl Admin {
         let words = printed.split_whitespace().skip(2);
         let arguments: Vec<&str> = words.chain(settings.iter().map(String::as_str)).collect();
         let mut child = self.agent(machine, &arguments)?.spawn()?;
-        let ended = tokio::time::timeout(default_timeout(), child.wait())
-            .await
-            .context("the agent ends")??;
+        let ended = tokio::time::timeout(default_timeout(), child.wait()).await.context("the agent ends")??;
         ensure!(ended.code() == Some(1), "the agent ended with {ended}");
         Ok(fs::read_to_string(self.log(machine))?)
     }
@@ -264,9 +259,7 @@ impl Admin {
 
     fn logs(&self) -> String {
         let output = |machine| fs::read_to_string(self.log(machine)).unwrap_or_default();
-        (1..=4)
-            .map(|machine| format!("--- machine {machine}\n{}", output(machine)))
-            .collect()
+        (1..=4).map(|machine| format!("--- machine {machine}\n{}", output(machine))).collect()
     }
 }
 
@@ -320,19 +313,13 @@ async fn machines_join_with_one_command_each() -> Result<()> {
     let output = admin.refused(3, &first_command).await?;
     assert!(output.contains("could not join the cluster"), "{output}");
     assert!(output.contains("pm cluster token"), "{output}");
-    let secret = text(&created["token"])?
-        .rsplit('/')
-        .next()
-        .unwrap_or_default();
+    let secret = text(&created["token"])?.rsplit('/').next().unwrap_or_default();
     assert!(!output.contains(secret), "{output}");
 
     let token = admin.json(&["cluster", "token", "--roles", ALL]).await?;
     admin.join(3, text(&token["join_command"])?)?;
     let nodes = admin.wait_for_nodes(3).await?;
-    let names: Vec<&str> = nodes
-        .iter()
-        .filter_map(|node| node["description"]["name"].as_str())
-        .collect();
+    let names: Vec<&str> = nodes.iter().filter_map(|node| node["description"]["name"].as_str()).collect();
     assert_eq!(names, ["machine-1", "machine-2", "machine-3"]);
 
     let status = admin.wait_for_voters(3).await?;
@@ -361,11 +348,7 @@ async fn login_requires_the_ca_certificate_or_its_fingerprint() -> Result<()> {
     let other = admin.directory.path().join("another-person");
     let login = |arguments: Vec<String>| {
         let mut command = Command::new(pm_program()?);
-        command
-            .args(["login", url])
-            .args(arguments)
-            .env("XDG_CONFIG_HOME", &other)
-            .env("PM_TOKEN", token);
+        command.args(["login", url]).args(arguments).env("XDG_CONFIG_HOME", &other).env("PM_TOKEN", token);
         anyhow::Ok(command)
     };
 
@@ -380,10 +363,8 @@ async fn login_requires_the_ca_certificate_or_its_fingerprint() -> Result<()> {
     assert!(output.contains("the token was not sent"), "{output}");
 
     let authority = admin.data(1).join("tls/ca.pem");
-    for known in [
-        format!("--ca={}", authority.display()),
-        format!("--fingerprint={}", text(&created["fingerprint"])?),
-    ] {
+    for known in [format!("--ca={}", authority.display()), format!("--fingerprint={}", text(&created["fingerprint"])?)]
+    {
         let printed = login(vec![known])?.output().await?;
         let output = String::from_utf8_lossy(&printed.stderr).into_owned();
         assert_eq!(printed.status.code(), Some(0), "{output}");
@@ -403,11 +384,7 @@ async fn an_agent_that_cannot_start_says_what_to_do() -> Result<()> {
     fs::write(&config, "name: one\nrouter_prt: 80\n")?;
     let config = config.to_str().context("the name is UTF-8")?;
     let output = admin.pm(&["agent", "--config", config]).await?.failure()?;
-    assert!(
-        output.stderr.contains("paasmaker.yml:2:1: "),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("paasmaker.yml:2:1: "), "{}", output.stderr);
 
     let created = admin.init().await?;
     let output = admin.init().await.unwrap_err().to_string();
@@ -450,17 +427,12 @@ async fn machine_without_roles_gets_those_of_its_token() -> Result<()> {
     admin.init().await?;
     admin.start(1)?;
     admin.wait_for_nodes(1).await?;
-    let token = admin
-        .json(&["cluster", "token", "--roles", "router"])
-        .await?;
+    let token = admin.json(&["cluster", "token", "--roles", "router"]).await?;
 
     admin.join(2, &format!("pm agent --join {}", text(&token["token"])?))?;
 
     let nodes = admin.wait_for_nodes(2).await?;
-    assert_eq!(
-        nodes[1]["description"]["roles"],
-        serde_json::json!(["router"])
-    );
+    assert_eq!(nodes[1]["description"]["roles"], serde_json::json!(["router"]));
     Ok(())
 }
 
@@ -507,11 +479,7 @@ async fn draining_is_not_suggested_for_a_dead_machine() -> Result<()> {
 async fn an_empty_machine_leaves_and_is_forgotten() -> Result<()> {
     let admin = Admin::with_a_busy_heart().await?;
     let refused = admin.pm(&["node", "remove", "2"]).await?.failure()?;
-    assert!(
-        refused.stderr.contains("pm node drain 2"),
-        "{}",
-        refused.stderr
-    );
+    assert!(refused.stderr.contains("pm node drain 2"), "{}", refused.stderr);
 
     let drained = admin.json(&["node", "drain", "2"]).await?;
 
@@ -522,11 +490,7 @@ async fn an_empty_machine_leaves_and_is_forgotten() -> Result<()> {
     admin.pm(&["node", "remove", "2"]).await?.success()?;
     admin.wait_for_nodes(1).await?;
     let missing = admin.pm(&["node", "show", "2"]).await?.failure()?;
-    assert!(
-        missing.stderr.contains("pm node list"),
-        "{}",
-        missing.stderr
-    );
+    assert!(missing.stderr.contains("pm node list"), "{}", missing.stderr);
     Ok(())
 }
 
@@ -534,38 +498,23 @@ async fn an_empty_machine_leaves_and_is_forgotten() -> Result<()> {
 async fn dead_pacemaker_can_be_removed_but_a_live_one_is_protected() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     let output = admin.pm(&["cluster", "remove", "9"]).await?.failure()?;
-    assert!(
-        output.stderr.contains("pm cluster status"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("pm cluster status"), "{}", output.stderr);
     // One that lives leaves the group by its own command.
     let output = admin.pm(&["node", "remove", "2"]).await?.failure()?;
-    assert!(
-        output.stderr.contains("pm cluster remove 2"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("pm cluster remove 2"), "{}", output.stderr);
     admin.kill_one(3).await?;
 
     let refused = admin.pm(&["cluster", "remove", "2"]).await?.failure()?;
     assert!(refused.stderr.contains("majority"), "{}", refused.stderr);
     let printed = admin.pm(&["cluster", "remove", "3"]).await?.success()?;
 
-    assert!(
-        printed.stdout.contains("pm node remove 3"),
-        "{}",
-        printed.stdout
-    );
+    assert!(printed.stdout.contains("pm node remove 3"), "{}", printed.stdout);
     // Somebody who is not sure types it again.
     admin.pm(&["cluster", "remove", "3"]).await?.success()?;
     let status = eventually("the group is the two that remain", || async {
         let status = admin.json(&["cluster", "status"]).await.ok()?;
         let members = status["members"].as_array()?;
-        let nodes: Vec<u64> = members
-            .iter()
-            .filter_map(|member| member["node"].as_u64())
-            .collect();
+        let nodes: Vec<u64> = members.iter().filter_map(|member| member["node"].as_u64()).collect();
         (nodes == [1, 2]).then_some(status)
     })
     .await
@@ -589,20 +538,9 @@ async fn dead_pacemaker_can_be_removed_but_a_live_one_is_protected() -> Result<(
     })
     .await
     .with_context(|| admin.logs())?;
-    let output = admin
-        .pm(&["workspace", "create", "late"])
-        .await?
-        .failure()?;
-    assert!(
-        output.stderr.contains("no pacemaker leads"),
-        "{}",
-        output.stderr
-    );
-    assert!(
-        output.stderr.contains("pm cluster status"),
-        "{}",
-        output.stderr
-    );
+    let output = admin.pm(&["workspace", "create", "late"]).await?.failure()?;
+    assert!(output.stderr.contains("no pacemaker leads"), "{}", output.stderr);
+    assert!(output.stderr.contains("pm cluster status"), "{}", output.stderr);
     Ok(())
 }
 
@@ -627,9 +565,7 @@ async fn certificates_renew_automatically_even_after_a_long_power_cut() -> Resul
     admin.kill().await?;
     let before = admin.certificate(2)?;
     // The fault: nobody runs until every certificate has ended.
-    tokio::time::timeout(LIFETIME, std::future::pending::<()>())
-        .await
-        .ok();
+    tokio::time::timeout(LIFETIME, std::future::pending::<()>()).await.ok();
     admin.start(2)?;
     admin.start(1)?;
 

@@ -44,15 +44,9 @@ fn ensure_contains(text: &str, expected: &[&str]) -> Result<()> {
 
 /// Runs the commands that a message suggests for a firewall.
 async fn open_firewall(servers: &Servers, server: &str, message: &str) -> Result<()> {
-    let commands: Vec<&str> = message
-        .lines()
-        .filter(|line| line.contains("nft insert"))
-        .collect();
+    let commands: Vec<&str> = message.lines().filter(|line| line.contains("nft insert")).collect();
     ensure!(!commands.is_empty(), "{message}");
-    servers
-        .run(&format!("ssh {server} '{}'", commands.join("\n")))
-        .await
-        .map(drop)
+    servers.run(&format!("ssh {server} '{}'", commands.join("\n"))).await.map(drop)
 }
 
 async fn close_firewall(servers: &Servers, server: &str, open: &str) -> Result<()> {
@@ -61,29 +55,20 @@ async fn close_firewall(servers: &Servers, server: &str, open: &str) -> Result<(
          iif lo accept; ct state established accept; tcp dport {{ {open} }} accept; }}; }}"
     );
     servers
-        .run(&format!(
-            "echo '{rules}' | ssh {server} 'apt-get -qq install nftables </dev/null; nft -f -'"
-        ))
+        .run(&format!("echo '{rules}' | ssh {server} 'apt-get -qq install nftables </dev/null; nft -f -'"))
         .await
         .map(drop)
 }
 
 async fn status(servers: &Servers) -> Result<ClusterStatus> {
-    servers
-        .try_run("pm cluster status --format json")
-        .await?
-        .completed()?
-        .json()
+    servers.try_run("pm cluster status --format json").await?.completed()?.json()
 }
 
 /// A9
 #[tokio::test]
 async fn client_alone_takes_an_empty_server_to_an_application_with_a_database() -> Result<()> {
     let client = integration::pm_program()?.with_file_name("examples/pm-client");
-    ensure!(
-        client.is_file(),
-        "build it first with `cargo build --example pm-client` (scripts/test does)"
-    );
+    ensure!(client.is_file(), "build it first with `cargo build --example pm-client` (scripts/test does)");
     let servers = Servers::boot_with(1, servers::System::WithPrograms).await?;
 
     let variables = format!("client='{}'", client.display());
@@ -94,8 +79,7 @@ async fn client_alone_takes_an_empty_server_to_an_application_with_a_database() 
 
 /// S6, S8
 #[tokio::test]
-async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_trace() -> Result<()>
-{
+async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_trace() -> Result<()> {
     let servers = Servers::boot_with(2, servers::System::WithPrograms).await?;
     fs::create_dir_all(servers.directory().join("notes/site"))?;
     fs::write(servers.directory().join("notes/site/index.html"), "notes")?;
@@ -108,47 +92,26 @@ async fn servers_are_installed_over_a_bad_connection_and_uninstalled_without_a_t
 /// After its death, commands neither wait for the first server nor print its address.
 async fn first_server_is_forgotten(servers: &Servers) -> Result<()> {
     servers.network.cut_power(&[1])?;
-    servers
-        .run("until pm node list | grep down; do :; done")
+    servers.run("until pm node list | grep down; do :; done").await?;
+    let login = servers
+        .run("grep answered .config/paasmaker/login.json; pm user invite laura --role viewer | grep 'pm login'")
         .await?;
-    let login = servers.run("grep answered .config/paasmaker/login.json; pm user invite laura --role viewer | grep 'pm login'").await?;
-    ensure!(
-        !login.contains(&servers.port(1, 4250).to_string()),
-        "{login}"
-    );
+    ensure!(!login.contains(&servers.port(1, 4250).to_string()), "{login}");
     let advice = format!("`pm cluster hostname {}`", servers.hostname(2));
-    ensure_contains(
-        &servers.run("pm up --minimal two three").await?,
-        &[&advice, "will work when HTTP does"],
-    )
+    ensure_contains(&servers.run("pm up --minimal two three").await?, &[&advice, "will work when HTTP does"])
 }
 
 async fn close_ports_and_encrypt(servers: &Servers, advice: &str) -> Result<()> {
-    ensure_contains(
-        advice,
-        &["`pm cluster firewall close`", "`pm cluster encrypt`"],
-    )?;
-    let connect = format!(
-        "timeout 2 bash -c ': </dev/tcp/{}/20000'",
-        servers.network.address(2)
-    );
-    let line = format!(
-        "pm runtime add network; {connect}; pm cluster firewall close; while {connect}; do :; done"
-    );
+    ensure_contains(advice, &["`pm cluster firewall close`", "`pm cluster encrypt`"])?;
+    let connect = format!("timeout 2 bash -c ': </dev/tcp/{}/20000'", servers.network.address(2));
+    let line = format!("pm runtime add network; {connect}; pm cluster firewall close; while {connect}; do :; done");
     servers.run(&line).await?;
-    let output = run_under(servers, "pm cluster encrypt", |router, host| {
-        Load::start(router, host, 2)
-    })
-    .await?;
+    let output = run_under(servers, "pm cluster encrypt", |router, host| Load::start(router, host, 2)).await?;
     ensure_contains(&output, &["is encrypted"])
 }
 
 /// Runs a command while each of three machines gets requests, of which none may fail.
-async fn run_under(
-    servers: &Servers,
-    command: &str,
-    load: fn(SocketAddr, &str) -> Load,
-) -> Result<String> {
+async fn run_under(servers: &Servers, command: &str, load: fn(SocketAddr, &str) -> Load) -> Result<String> {
     let host = "web.hello.default.example.test";
     let loads = [1, 2, 3].map(|machine| load(servers.port(machine, 80), host));
     let output = servers.run(command).await?;
@@ -198,29 +161,14 @@ async fn upgrade_from(release: Released) -> Result<()> {
     servers.run(&by_hand).await?;
     eventually("three pacemakers vote", || async {
         let members = status(&servers).await.ok()?.members;
-        (members
-            .iter()
-            .filter(|one| one.part == MemberPart::Voter)
-            .count()
-            == 3)
-            .then_some(())
+        (members.iter().filter(|one| one.part == MemberPart::Voter).count() == 3).then_some(())
     })
     .await?;
-    servers
-        .run(&format!(
-            "{0} deploy {HELLO}; {0} scale hello web=3",
-            released.display()
-        ))
-        .await?;
+    servers.run(&format!("{0} deploy {HELLO}; {0} scale hello web=3", released.display())).await?;
     let before = status(&servers).await?;
 
     // The released router closes kept connections without notice.
-    let output = run_under(
-        &servers,
-        "pm cluster upgrade",
-        Load::start_without_keep_alive,
-    )
-    .await?;
+    let output = run_under(&servers, "pm cluster upgrade", Load::start_without_keep_alive).await?;
 
     let last = output.lines().rfind(|line| line.contains("upgrading"));
     let leader = before.leader.context("a leader")?;
@@ -235,20 +183,12 @@ async fn upgrade_from(release: Released) -> Result<()> {
 
     for _ in 0..rounds(0, 0, 4) {
         servers.run("echo newer >>bin/pm").await?;
-        run_under(&servers, "pm cluster upgrade", |router, host| {
-            Load::start_unpaced(router, host, 4)
-        })
-        .await?;
+        run_under(&servers, "pm cluster upgrade", |router, host| Load::start_unpaced(router, host, 4)).await?;
     }
 
-    ensure_contains(
-        &servers.run("pm up --minimal --add four").await?,
-        &["4 machines"],
-    )?;
+    ensure_contains(&servers.run("pm up --minimal --add four").await?, &["4 machines"])?;
     ensure!(status(&servers).await?.members.len() == 3);
-    servers
-        .serves(4, ("web.hello.default.example.test", "/"), "Hello")
-        .await
+    servers.serves(4, ("web.hello.default.example.test", "/"), "Hello").await
 }
 
 #[tokio::test]
@@ -290,22 +230,10 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
         ],
     )?;
     for (line, reason) in [
-        (
-            "pm up --minimal two --restore cluster.tar --yes",
-            "still running",
-        ),
-        (
-            "pm up --minimal one --restore cluster.tar --yes",
-            "may have newer data",
-        ),
-        (
-            "head -c -2000 cluster.tar >half.tar; pm up --minimal two --restore half.tar --yes",
-            "incomplete",
-        ),
-        (
-            "echo 'another passphrase' | pm up --minimal two --restore locked.tar --yes",
-            "passphrase is wrong",
-        ),
+        ("pm up --minimal two --restore cluster.tar --yes", "still running"),
+        ("pm up --minimal one --restore cluster.tar --yes", "may have newer data"),
+        ("head -c -2000 cluster.tar >half.tar; pm up --minimal two --restore half.tar --yes", "incomplete"),
+        ("echo 'another passphrase' | pm up --minimal two --restore locked.tar --yes", "passphrase is wrong"),
     ] {
         ensure_contains(&servers.try_run(line).await?.failure()?.stderr, &[reason])?;
     }
@@ -314,39 +242,17 @@ async fn a_cluster_and_its_data_come_back_after_every_machine_is_lost() -> Resul
     let restore = "echo 'a long passphrase' | pm up --minimal two three --restore locked.tar --yes";
     let output = servers.run(restore).await?;
 
-    ensure_contains(
-        &output,
-        &[
-            "removing the lost node 1",
-            "into `files` of `notes`. The data is from",
-            "2 machines",
-        ],
-    )?;
+    ensure_contains(&output, &["removing the lost node 1", "into `files` of `notes`. The data is from", "2 machines"])?;
     let host = format!("web.notes.default.{}", servers.hostname(2));
     // The last line is in a backup that is newer than the cluster's.
-    servers
-        .serves(3, (&host, "/note.txt"), "remember\nmore")
-        .await?;
-    ensure_contains(
-        &servers.run("pm run notes -- printenv TOKEN").await?,
-        &["hush-4711"],
-    )?;
+    servers.serves(3, (&host, "/note.txt"), "remember\nmore").await?;
+    ensure_contains(&servers.run("pm run notes -- printenv TOKEN").await?, &["hush-4711"])?;
     // A second run must not replace what was written since.
-    servers
-        .run("pm run notes -- sh -c 'echo later >/data/files/note'")
-        .await?;
-    ensure_contains(
-        &servers.try_run(restore).await?.failure()?.stderr,
-        &["may have newer data"],
-    )?;
-    servers
-        .run("pm up --minimal two three; pm restart notes")
-        .await?;
+    servers.run("pm run notes -- sh -c 'echo later >/data/files/note'").await?;
+    ensure_contains(&servers.try_run(restore).await?.failure()?.stderr, &["may have newer data"])?;
+    servers.run("pm up --minimal two three; pm restart notes").await?;
     let mut connection = Connection::open(servers.port(2, 80)).await?;
-    ensure_contains(
-        &connection.get(&host, "/note.txt").await?.text(),
-        &["later"],
-    )
+    ensure_contains(&connection.get(&host, "/note.txt").await?.text(), &["later"])
 }
 
 mod gate {
@@ -361,51 +267,33 @@ mod gate {
         let output = servers.run("pm up --minimal one").await?;
         servers.run(&format!("pm deploy {HELLO}")).await?;
         servers.serves(1, (&generated, "/"), "Hello").await?;
-        println!(
-            "from nothing to the first response: {:?}\n{output}",
-            started.elapsed()
-        );
+        println!("from nothing to the first response: {:?}\n{output}", started.elapsed());
         let console = format!("Console  https://paasmaker.{}/", servers.hostname(1));
         ensure_contains(
             &output,
-            &[
-                &console,
-                "`pm runtime add network`",
-                "HTTP     works",
-                "HTTPS    works, but browsers warn",
-            ],
+            &[&console, "`pm runtime add network`", "HTTP     works", "HTTPS    works, but browsers warn"],
         )?;
 
         let transcript = output.replace(&servers.hostname(1), "HOSTNAME");
         crate::transcripts::compare("up", "up --minimal one", &transcript)?;
 
-        let state = "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm user token list | wc -l";
+        let state =
+            "ssh one 'systemctl show -p MainPID paasmaker; ls -i /usr/local/bin/pm'; pm user token list | wc -l";
         let before = servers.run(state).await?;
         let again = servers.run("pm up --minimal one").await?;
         ensure!(!again.contains("one: "), "{again}");
         ensure!(servers.run(state).await? == before);
-        ensure_contains(
-            &servers
-                .run("ssh one 'pm up --minimal && pm status'")
-                .await?,
-            &["hello"],
-        )?;
+        ensure_contains(&servers.run("ssh one 'pm up --minimal && pm status'").await?, &["hello"])?;
 
-        servers
-            .run("pm user invite laura --role viewer; pm user key add key.pub --user laura")
-            .await?;
+        servers.run("pm user invite laura --role viewer; pm user key add key.pub --user laura").await?;
         ensure_contains(&servers.run("ssh -p 2222 pm@one status").await?, &["hello"])?;
 
         let load = Load::start(servers.port(1, 80), &generated, 2);
         load.wait_for(10).await?;
         servers.run("pm cluster hostname apps.example.test").await?;
-        servers
-            .serves(1, ("web.hello.default.apps.example.test", "/"), "Hello")
-            .await?;
+        servers.serves(1, ("web.hello.default.apps.example.test", "/"), "Hello").await?;
         for hostname in ["apps.example.test", &servers.hostname(1)] {
-            servers
-                .serves(1, (&format!("paasmaker.{hostname}"), "/readyz"), "ready")
-                .await?;
+            servers.serves(1, (&format!("paasmaker.{hostname}"), "/readyz"), "ready").await?;
         }
         load.stop().await.all_answered()
     }
@@ -424,10 +312,7 @@ mod soak {
         let servers = Servers::boot(3).await?;
         close_firewall(&servers, "one", "22").await?;
         close_firewall(&servers, "two", "22, 4250").await?;
-        let nginx = format!(
-            "ip netns exec {} nginx -e stderr -c $PWD/nginx.conf",
-            servers.network.namespace(3)
-        );
+        let nginx = format!("ip netns exec {} nginx -e stderr -c $PWD/nginx.conf", servers.network.namespace(3));
         let configure = |server: &str| {
             let text = format!(
                 "pid {}/nginx.pid; events {{}} http {{ access_log off; {server}\n}}",
@@ -446,47 +331,21 @@ mod soak {
             servers.run(&line).await?;
         }
         for blocked in ["one", "one", "two"] {
-            let error = servers
-                .try_run("pm up --minimal one two three")
-                .await?
-                .failure()?
-                .stderr;
+            let error = servers.try_run("pm up --minimal one two three").await?.failure()?.stderr;
             ensure_contains(&error, &["A firewall", blocked])?;
-            let (_, remainder) = error
-                .split_once(&format!(" {blocked}. Open"))
-                .context(error.clone())?;
-            open_firewall(
-                &servers,
-                blocked,
-                remainder.split("A firewall").next().unwrap_or_default(),
-            )
-            .await?;
+            let (_, remainder) = error.split_once(&format!(" {blocked}. Open")).context(error.clone())?;
+            open_firewall(&servers, blocked, remainder.split("A firewall").next().unwrap_or_default()).await?;
         }
         let output = servers.run("pm up --minimal one two three").await?;
 
         let members = status(&servers).await?.members;
-        ensure!(
-            members
-                .iter()
-                .filter(|one| one.part == MemberPart::Voter)
-                .count()
-                == 3,
-            "{members:?}"
-        );
-        ensure_contains(
-            &output,
-            &[
-                "two is behind a firewall that blocks visitors",
-                "three uses port 4253",
-            ],
-        )?;
+        ensure!(members.iter().filter(|one| one.part == MemberPart::Voter).count() == 3, "{members:?}");
+        ensure_contains(&output, &["two is behind a firewall that blocks visitors", "three uses port 4253"])?;
         open_firewall(&servers, "two", &output).await?;
         let server = output.lines().skip_while(|line| line.trim() != "server {");
         let server: Vec<&str> = server.take_while(|line| line.starts_with("    ")).collect();
         configure(&server.join("\n"))?;
-        servers
-            .run(&format!("{nginx} -s reload; pm deploy {HELLO}"))
-            .await?;
+        servers.run(&format!("{nginx} -s reload; pm deploy {HELLO}")).await?;
         let host = format!("web.hello.default.{}", servers.hostname(1));
         for machine in 1..=3 {
             servers.serves(machine, (&host, "/"), "Hello").await?;
@@ -503,46 +362,20 @@ mod soak {
     #[tokio::test]
     async fn upgrade_stops_at_a_machine_that_stays_down_and_explains_how_to_revert() -> Result<()> {
         let servers = Servers::boot(2).await?;
-        servers
-            .run(&format!(
-                "pm up --minimal one two; pm deploy {HELLO}; echo newer >>bin/pm"
-            ))
-            .await?;
+        servers.run(&format!("pm up --minimal one two; pm deploy {HELLO}; echo newer >>bin/pm")).await?;
         let state = "ssh one sha256sum /usr/local/bin/pm";
         let before = servers.run(state).await?;
         // Stands for a new program that does not work on this machine.
         let refusal = r"[Service]\nExecStartPre=sh -c \x22! tail -c 6 /usr/local/bin/pm | grep -q newer\x22\n";
         let units = "/etc/systemd/system/paasmaker.service.d";
-        servers
-            .run(&format!(
-                "printf '{refusal}' | ssh two 'mkdir -p {units}; cat >{units}/refusal.conf'"
-            ))
-            .await?;
+        servers.run(&format!("printf '{refusal}' | ssh two 'mkdir -p {units}; cat >{units}/refusal.conf'")).await?;
 
-        let error = servers
-            .try_run("pm cluster upgrade")
-            .await?
-            .failure()?
-            .stderr;
+        let error = servers.try_run("pm cluster upgrade").await?.failure()?.stderr;
 
-        ensure!(
-            servers.run(state).await? == before,
-            "the leader was changed"
-        );
-        let (_, rollback) = error
-            .split_once("on two, as root: ")
-            .context(error.clone())?;
-        fs::write(
-            servers.directory().join("back"),
-            rollback.lines().next().unwrap_or_default(),
-        )?;
+        ensure!(servers.run(state).await? == before, "the leader was changed");
+        let (_, rollback) = error.split_once("on two, as root: ").context(error.clone())?;
+        fs::write(servers.directory().join("back"), rollback.lines().next().unwrap_or_default())?;
         servers.run("ssh two sh <back").await?;
-        servers
-            .serves(
-                2,
-                (&format!("web.hello.default.{}", servers.hostname(1)), "/"),
-                "Hello",
-            )
-            .await
+        servers.serves(2, (&format!("web.hello.default.{}", servers.hostname(1)), "/"), "Hello").await
     }
 }

@@ -51,9 +51,7 @@ pub(crate) async fn run_script(script: &str, dev: &DevProcess, arguments: &[&str
 
 /// Invites an administrator, and returns the invitation.
 async fn invite(dev: &DevProcess, name: &str) -> Result<String> {
-    let invite = [
-        "user", "invite", name, "--role", "admin", "--format", "json",
-    ];
+    let invite = ["user", "invite", name, "--role", "admin", "--format", "json"];
     let invited: serde_json::Value = dev.pm(&invite).await?.success()?.json()?;
     let invitation = invited["invitation"].as_str().context("there is one")?;
     Ok(invitation.to_owned())
@@ -79,29 +77,15 @@ async fn everyday_console_tasks_work_in_a_browser() -> Result<()> {
 
 #[tokio::test]
 async fn first_day_needs_only_a_browser() -> Result<()> {
-    require(&[
-        need::NODE,
-        need::CHROMIUM,
-        need::PLAYWRIGHT,
-        need::POSTGRES,
-        need::VENV,
-    ]);
+    require(&[need::NODE, need::CHROMIUM, need::PLAYWRIGHT, need::POSTGRES, need::VENV]);
     let dev = DevProcess::start().await?;
     let archive = dev.directory().join("shop.tar.gz");
     let mut tar = Command::new("tar");
-    std::fs::write(
-        dev.directory().join("Procfile"),
-        "web: python3 app.py $PORT",
-    )?;
+    std::fs::write(dev.directory().join("Procfile"), "web: python3 app.py $PORT")?;
     std::fs::write(dev.directory().join("requirements.txt"), "")?;
     tar.current_dir(dev.directory()).arg("czf").arg(&archive);
     ensure!(
-        tar.args(["Procfile", "requirements.txt", "-C"])
-            .arg(scripts_dir())
-            .arg("app.py")
-            .status()
-            .await?
-            .success()
+        tar.args(["Procfile", "requirements.txt", "-C"]).arg(scripts_dir()).arg("app.py").status().await?.success()
     );
     let invitation = invite(&dev, "grace").await?;
 
@@ -190,23 +174,15 @@ async fn send_body(dev: &DevProcess, path: &str, body: Vec<u8>) -> Result<(Statu
 #[tokio::test]
 async fn a_user_runs_at_most_ten_commands_at_once() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let secrets: serde_json::Value =
-        serde_json::from_slice(&std::fs::read(dev.data().join("secrets.json"))?)?;
-    let token = secrets["administrator_token"]
-        .as_str()
-        .context("the cluster has a token")?;
+    let secrets: serde_json::Value = serde_json::from_slice(&std::fs::read(dev.data().join("secrets.json"))?)?;
+    let token = secrets["administrator_token"].as_str().context("the cluster has a token")?;
     let url = format!("{}{}", dev.api()?, SESSION.path);
     // This command waits for the end of its input, which never comes.
     let start = async || {
         let begin = frame(FrameKind::Begin, br#"["app", "validate"]"#);
         let input = stream::iter([std::io::Result::Ok(begin)]).chain(stream::pending());
         let request = browser()?.post(&url).bearer_auth(token);
-        anyhow::Ok(
-            request
-                .body(reqwest::Body::wrap_stream(input))
-                .send()
-                .await?,
-        )
+        anyhow::Ok(request.body(reqwest::Body::wrap_stream(input)).send().await?)
     };
 
     let running = try_join_all((0..10).map(|_| start())).await?;
@@ -239,10 +215,7 @@ mod gate {
         let page = browser.get(dev.api()?).header("cookie", session);
         let page = page.send().await?;
         let policy = page.headers().get("content-security-policy");
-        ensure!(
-            policy
-                .is_some_and(|policy| !policy.as_bytes().windows(6).any(|part| part == b"unsafe"))
-        );
+        ensure!(policy.is_some_and(|policy| !policy.as_bytes().windows(6).any(|part| part == b"unsafe")));
         ensure!(page.text().await?.contains("Sign out"));
 
         // A page of an application, which is another site of the same domain.

@@ -9,9 +9,7 @@ use serde_json::{Value, json};
 use crate::support::deploy;
 
 async fn environment(dev: &DevProcess, application: &str) -> Result<BTreeMap<String, String>> {
-    let answer = dev
-        .get(&DevProcess::host(application), "/environment")
-        .await?;
+    let answer = dev.get(&DevProcess::host(application), "/environment").await?;
     serde_json::from_str(&answer.text()).context("reading the environment")
 }
 
@@ -22,10 +20,7 @@ async fn an_application_keeps_the_key_that_its_crons_are_signed_with() -> Result
     deploy(&dev, &application).await?;
     let without_crons = environment(&dev, "signed").await?;
 
-    application.set(
-        "/instances/0/crons",
-        json!([{ "runspec": "@yearly", "uri": "/yearly" }]),
-    )?;
+    application.set("/instances/0/crons", json!([{ "runspec": "@yearly", "uri": "/yearly" }]))?;
     deploy(&dev, &application).await?;
     let first = environment(&dev, "signed").await?;
     deploy(&dev, &application).await?;
@@ -48,8 +43,7 @@ async fn prepare_and_startup_see_their_part_of_the_contract() -> Result<()> {
         r#"echo "prepare port=[${PM_PORT:-}] instance=[${PM_INSTANCE:-}] services=$PM_SERVICES" > body.txt"#,
         r#"test -n "$PM_METADATA""#,
     ])?;
-    application
-        .startup(&[r#"echo "startup port=[$PM_PORT] instance=[$PM_INSTANCE]" >> body.txt"#])?;
+    application.startup(&[r#"echo "startup port=[$PM_PORT] instance=[$PM_INSTANCE]" >> body.txt"#])?;
     deploy(&dev, &application).await?;
 
     let text = dev.get(&DevProcess::host("steps"), "/").await?.text();
@@ -58,10 +52,7 @@ async fn prepare_and_startup_see_their_part_of_the_contract() -> Result<()> {
     let port = instance.port.context("it has a port")?;
     assert_eq!(
         text,
-        format!(
-            "prepare port=[] instance=[] services={{}}\nstartup port=[{port}] instance=[{}]\n",
-            instance.id
-        )
+        format!("prepare port=[] instance=[] services={{}}\nstartup port=[{port}] instance=[{}]\n", instance.id)
     );
     dev.mark_passed();
     Ok(())
@@ -75,17 +66,9 @@ async fn user_input_is_never_executed_as_a_command() -> Result<()> {
         "$(touch {0}) `touch {0}` ; touch {0} | touch {0} && touch {0} > {0} '\"\\ %(x)s ${{IFS}} *",
         marker.display()
     );
-    dev.pm(&[
-        "workspace",
-        "create",
-        "evil",
-        "--name",
-        "; touch $HOME",
-        "--tag",
-        &format!("k={attack}"),
-    ])
-    .await?
-    .success()?;
+    dev.pm(&["workspace", "create", "evil", "--name", "; touch $HOME", "--tag", &format!("k={attack}")])
+        .await?
+        .success()?;
     let mut application = TestApp::server("victim", "body")?;
     application.set("/application/env", json!({ "ATTACK": attack }))?;
     application.set("/application/tags", json!({ "attack": attack }))?;
@@ -98,16 +81,11 @@ async fn user_input_is_never_executed_as_a_command() -> Result<()> {
         }]),
     )?;
     let quoted = "python3 -u server.py %(port)d ';' touch 'a b' '$(touch x)' '`id`' '>' y";
-    application.set(
-        "/instances/0/runtime/parameters/launch_command",
-        quoted.into(),
-    )?;
+    application.set("/instances/0/runtime/parameters/launch_command", quoted.into())?;
     application.prepare(&["true"])?;
     application.startup(&["true"])?;
 
-    dev.pm(&["--workspace", "evil", "deploy", application.argument()?])
-        .await?
-        .success()?;
+    dev.pm(&["--workspace", "evil", "deploy", application.argument()?]).await?.success()?;
 
     let answer = dev.get("web.victim.evil.localhost", "/environment").await?;
     let environment: BTreeMap<String, String> = serde_json::from_str(&answer.text())?;
@@ -132,10 +110,7 @@ mod gate {
     async fn process_receives_exactly_what_the_contract_specifies() -> Result<()> {
         let dev = DevProcess::start().await?;
         let mut application = TestApp::server("contract", "body")?;
-        application.set(
-            "/application/env",
-            json!({ "A": "application", "B": "application" }),
-        )?;
+        application.set("/application/env", json!({ "A": "application", "B": "application" }))?;
         application.set("/instances/0/env", json!({ "B": "type", "N": 4 }))?;
         application.set(
             "/services",
@@ -173,28 +148,14 @@ mod gate {
             json!({ "variables": { "one": "two", "three": 3, "provider": "paasmaker.service.parameters" } })
         );
         let port = instance.port.context("it has a port")?.to_string();
-        assert_eq!(
-            (&environment["PM_PORT"], &environment["PORT"]),
-            (&port, &port)
-        );
+        assert_eq!((&environment["PM_PORT"], &environment["PORT"]), (&port, &port));
         assert_eq!(environment["PM_INSTANCE"], instance.id.to_string());
         assert_eq!(environment["PM_INSTANCE_TYPE"], "web");
         let url = &view.urls[0];
         assert_eq!(&environment["PM_PUBLIC_URL"], url);
-        assert_eq!(
-            serde_json::from_str::<Value>(&environment["PM_URLS"])?,
-            json!({ "web": url })
-        );
-        assert_eq!(
-            ["A", "B", "N"].map(|name| environment[name].as_str()),
-            ["application", "type", "4"]
-        );
-        for inherited in [
-            "XDG_CONFIG_HOME",
-            "CARGO_MANIFEST_DIR",
-            "CARGO",
-            "RUST_BACKTRACE",
-        ] {
+        assert_eq!(serde_json::from_str::<Value>(&environment["PM_URLS"])?, json!({ "web": url }));
+        assert_eq!(["A", "B", "N"].map(|name| environment[name].as_str()), ["application", "type", "4"]);
+        for inherited in ["XDG_CONFIG_HOME", "CARGO_MANIFEST_DIR", "CARGO", "RUST_BACKTRACE"] {
             assert!(!environment.contains_key(inherited), "{inherited}");
         }
         dev.mark_passed();

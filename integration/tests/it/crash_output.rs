@@ -10,10 +10,7 @@ async fn diagnostics(dev: &DevProcess, name: &str) -> Result<Vec<(String, String
     let mut answers = Vec::new();
     for verb in ["why", "status", "logs"] {
         let output = dev.pm(&[verb, name]).await?.success()?;
-        answers.push((
-            verb.to_owned(),
-            format!("{}{}", output.stdout, output.stderr),
-        ));
+        answers.push((verb.to_owned(), format!("{}{}", output.stdout, output.stderr)));
     }
     Ok(answers)
 }
@@ -37,19 +34,13 @@ async fn failed_deployment_can_be_inspected_afterwards() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command("stillborn", "python3 app.py")?;
     let stack = "at f ".repeat(2_000);
-    let code = format!(
-        "print('connecting'); exit('{{\"fatal\": \"no database\", \"stack\": \"{stack}\"}}')"
-    );
+    let code = format!("print('connecting'); exit('{{\"fatal\": \"no database\", \"stack\": \"{stack}\"}}')");
     application.file("app.py", &code)?;
 
     let output = dev.pm(&["deploy", application.argument()?]).await?;
 
     let output = output.failure()?.stderr;
-    for part in [
-        "exited with code 1 after ",
-        "connecting",
-        "\"fatal\": \"no database\"",
-    ] {
+    for part in ["exited with code 1 after ", "connecting", "\"fatal\": \"no database\""] {
         assert!(output.contains(part), "{part:?} is missing in:\n{output}");
     }
     // Now, and when nothing but the log is left of the instance.
@@ -92,13 +83,7 @@ http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler).serve_fore
     all_contain(&answers, "exited with code 3 after ");
     let instance = dev.application("shop").await?.gone[0].id;
     let by_instance = ["logs", "shop", "--instance", &instance.to_string()];
-    assert!(
-        dev.pm(&by_instance)
-            .await?
-            .success()?
-            .stdout
-            .contains("job 17")
-    );
+    assert!(dev.pm(&by_instance).await?.success()?.stdout.contains("job 17"));
 
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     let log_dir = dev.data().join("heart/logs");

@@ -21,11 +21,7 @@ const PREPARATION: Duration = Duration::from_secs(35);
 
 /// Starts a cluster whose clock is set for a slot.
 async fn start_before(slot: Slot) -> Result<DevProcess> {
-    DevProcess::start_with(DevOptions {
-        seconds_ahead: slot.seconds_ahead(),
-        ..DevOptions::default()
-    })
-    .await
+    DevProcess::start_with(DevOptions { seconds_ahead: slot.seconds_ahead(), ..DevOptions::default() }).await
 }
 
 /// Types a command and reads its JSON.
@@ -69,10 +65,7 @@ fn check_matches(run: &CronRunView, calls: &[Call]) -> Result<()> {
     let calls: Vec<&Call> = calls.iter().filter(|call| call.run == run.id.0).collect();
     let attempts: Vec<u32> = calls.iter().map(|call| call.attempt).collect();
     let expected: Vec<u32> = (1..=run.attempts).collect();
-    ensure!(
-        attempts == expected,
-        "{run:?} was recorded, and {calls:?} arrived"
-    );
+    ensure!(attempts == expected, "{run:?} was recorded, and {calls:?} arrived");
     for call in &calls {
         ensure!(call.is_signed, "not signed: {call:?}");
         ensure!(call.scheduled == run.scheduled.to_string(), "{call:?}");
@@ -81,14 +74,8 @@ fn check_matches(run: &CronRunView, calls: &[Call]) -> Result<()> {
         let last = calls.last().context("what succeeded was called")?;
         ensure!(last.status == Some(200), "{run:?}, {last:?}");
         ensure!(run.status == Some(200), "{run:?}");
-        ensure!(
-            run.instance.map(|instance| instance.0) == Some(last.instance),
-            "{run:?}, {last:?}"
-        );
-        ensure!(
-            run.version.map(|version| version.0) == Some(last.version),
-            "{run:?}, {last:?}"
-        );
+        ensure!(run.instance.map(|instance| instance.0) == Some(last.instance), "{run:?}, {last:?}");
+        ensure!(run.version.map(|version| version.0) == Some(last.version), "{run:?}, {last:?}");
     }
     Ok(())
 }

@@ -20,60 +20,29 @@ mod gate {
         let (dev, app) = (DevProcess::start().await?, TestApp::site("shop", "hello")?);
         let below = app.path().join("below");
         fs::create_dir(&below)?;
-        pm(&dev, app.path(), "workspace set default --env REGION=north")
-            .await?
-            .success()?;
+        pm(&dev, app.path(), "workspace set default --env REGION=north").await?.success()?;
         pm(&dev, app.path(), "deploy").await?.success()?;
         let run = async |line| pm(&dev, &below, line).await?.success();
 
         assert!(run("env set A=1").await?.stderr.contains("using `shop`"));
         assert_eq!(run("run -- printenv A").await?.stdout, "1\n");
-        assert!(
-            run("open")
-                .await?
-                .stdout
-                .contains(&DevProcess::host("shop"))
-        );
+        assert!(run("open").await?.stdout.contains(&DevProcess::host("shop")));
         let variables = run("env list").await?.stdout;
-        let has = |name, source| {
-            variables
-                .lines()
-                .any(|line| line.starts_with(name) && line.ends_with(source))
-        };
-        assert!(
-            has("A ", "setting") && has("REGION", "workspace"),
-            "{variables}"
-        );
-        assert_eq!(
-            run("env list --format json")
-                .await?
-                .json::<Vec<Value>>()?
-                .len(),
-            1
-        );
+        let has = |name, source| variables.lines().any(|line| line.starts_with(name) && line.ends_with(source));
+        assert!(has("A ", "setting") && has("REGION", "workspace"), "{variables}");
+        assert_eq!(run("env list --format json").await?.json::<Vec<Value>>()?.len(), 1);
 
         run("restart").await?;
         let mistaken = pm(&dev, &below, "rollback r1").await?.failure()?;
-        assert!(
-            mistaken.stderr.contains("`pm rollback shop r1`"),
-            "{mistaken:?}"
-        );
-        assert!(
-            run("rollback shop r1")
-                .await?
-                .stdout
-                .contains("release 1 is current")
-        );
+        assert!(mistaken.stderr.contains("`pm rollback shop r1`"), "{mistaken:?}");
+        assert!(run("rollback shop r1").await?.stdout.contains("release 1 is current"));
         run("rollback --to r2").await?;
         let jobs: Value = run("job list --format json").await?.json()?;
         assert_eq!(jobs[0]["application_name"], "shop");
         assert_eq!(jobs[0]["release"], 2);
 
         let unconfirmed = pm(&dev, &below, "app delete").await?.failure()?;
-        assert!(
-            unconfirmed.stderr.contains("pm app delete shop --yes"),
-            "{unconfirmed:?}"
-        );
+        assert!(unconfirmed.stderr.contains("pm app delete shop --yes"), "{unconfirmed:?}");
         dev.mark_passed();
         Ok(())
     }
@@ -92,13 +61,7 @@ mod gate {
         assert_eq!(pm(&dev, root.path(), "env set A=1").await?.code, Some(2));
 
         pm(&dev, &second, "deploy --name blog").await?.success()?;
-        assert!(
-            pm(&dev, &second, "logs")
-                .await?
-                .success()?
-                .stderr
-                .contains("using `blog`")
-        );
+        assert!(pm(&dev, &second, "logs").await?.success()?.stderr.contains("using `blog`"));
         assert_eq!(pm(&dev, &second, "env unset site").await?.code, Some(2));
         assert_eq!(pm(&dev, &second, "env set A=1 site").await?.code, Some(2));
 
@@ -110,12 +73,7 @@ mod gate {
         assert!(nested.stderr.contains("rename Manifest.yml"), "{nested:?}");
 
         pm(&dev, &second, "deploy --name news").await?.success()?;
-        assert!(
-            pm(&dev, &second, "restart")
-                .await?
-                .stderr
-                .contains("blog, news")
-        );
+        assert!(pm(&dev, &second, "restart").await?.stderr.contains("blog, news"));
         dev.mark_passed();
         Ok(())
     }

@@ -73,23 +73,14 @@ async fn read(dev: &DevProcess, application: &str, path: &str) -> Result<String>
 }
 
 /// `pm` with a file as input or output.
-async fn piped(
-    dev: &DevProcess,
-    arguments: &[&str],
-    input: Option<&str>,
-    output: &str,
-) -> Result<()> {
+async fn piped(dev: &DevProcess, arguments: &[&str], input: Option<&str>, output: &str) -> Result<()> {
     let mut command = Command::new(pm_program()?);
-    command
-        .args(arguments)
-        .env("XDG_CONFIG_HOME", dev.directory().join("config"));
+    command.args(arguments).env("XDG_CONFIG_HOME", dev.directory().join("config"));
     command.stdin(match input {
         Some(name) => Stdio::from(fs::File::open(dev.directory().join(name))?),
         None => Stdio::null(),
     });
-    command
-        .stdout(fs::File::create(dev.directory().join(output))?)
-        .stderr(Stdio::piped());
+    command.stdout(fs::File::create(dev.directory().join(output))?).stderr(Stdio::piped());
     let printed = command.spawn()?.wait_with_output().await?;
     let text = String::from_utf8_lossy(&printed.stderr).into_owned();
     anyhow::ensure!(printed.status.success(), "pm {arguments:?}: {text}");
@@ -104,10 +95,7 @@ async fn check_export_import(dev: &DevProcess, database: &Value, port: u16) -> R
     let stolen = url.replacen("shop_db_1_", "other_db_2_", 1);
     let run = ["run", "other", "--", "psql", &stolen, "-c", "select 1"];
     let refused = dev.pm(&run).await?.stderr;
-    assert!(
-        refused.contains("password authentication failed"),
-        "{refused}"
-    );
+    assert!(refused.contains("password authentication failed"), "{refused}");
 
     piped(dev, &["service", "export", "shop"], None, "dump.sql").await?;
     let dump = dev.directory().join("dump.sql");
@@ -121,15 +109,9 @@ async fn check_export_import(dev: &DevProcess, database: &Value, port: u16) -> R
 
     // Half of a dump changes nothing.
     let full_dump = fs::read(dev.directory().join("dump.sql.gz"))?;
-    fs::write(
-        dev.directory().join("half.gz"),
-        &full_dump[..full_dump.len() - 9],
-    )?;
+    fs::write(dev.directory().join("half.gz"), &full_dump[..full_dump.len() - 9])?;
     let half = piped(dev, &import, Some("half.gz"), "said").await;
-    assert!(
-        format!("{half:?}").contains("could not read the input"),
-        "{half:?}"
-    );
+    assert!(format!("{half:?}").contains("could not read the input"), "{half:?}");
     assert_eq!(dev.pm(&run).await?.success()?.stdout, "2\n");
     piped(dev, &import, Some("dump.sql.gz"), "said").await?;
 
@@ -166,19 +148,12 @@ async fn application_from_2013_gets_a_postgres_database() -> Result<()> {
     }
     // Nothing of it can be read where the cluster keeps its state.
     let password = database["password"].as_str().context("it has a password")?;
-    let found = Command::new("grep")
-        .args(["-rq", password])
-        .arg(dev.data().join("pacemaker"))
-        .status();
+    let found = Command::new("grep").args(["-rq", password]).arg(dev.data().join("pacemaker")).status();
     assert!(!found.await?.success());
 
     check_export_import(&dev, database, server.port).await?;
 
-    let busy = dev
-        .pm(&["offer", "remove", POSTGRES])
-        .await?
-        .failure()?
-        .stderr;
+    let busy = dev.pm(&["offer", "remove", POSTGRES]).await?.failure()?.stderr;
     assert!(busy.contains("2 applications have services"), "{busy}");
     for name in ["shop", "other"] {
         dev.pm(&["delete", name, "--yes"]).await?.success()?;
@@ -214,10 +189,7 @@ async fn deployment_waits_for_an_unreachable_database_server() -> Result<()> {
 
     deploy_until_it_waits(&dev, &shop, "refused").await?;
     server.start().await?;
-    eventually("it goes on", || async {
-        (read(&dev, "shop", "/count").await.ok()? == "1").then_some(())
-    })
-    .await?;
+    eventually("it goes on", || async { (read(&dev, "shop", "/count").await.ok()? == "1").then_some(()) }).await?;
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     dev.mark_passed();
     Ok(())
@@ -234,18 +206,12 @@ async fn deployment_waits_for_a_server_that_is_slow_or_full() -> Result<()> {
     server.signal(Signal::SIGSTOP)?;
     deploy_until_it_waits(&dev, &slow, "does not answer").await?;
     server.signal(Signal::SIGCONT)?;
-    eventually("it goes on", || async {
-        (read(&dev, "slow", "/count").await.ok()? == "1").then_some(())
-    })
-    .await?;
+    eventually("it goes on", || async { (read(&dev, "slow", "/count").await.ok()? == "1").then_some(()) }).await?;
 
     let connections = server.fill_connections().await?;
     deploy_until_it_waits(&dev, &full, "too many clients").await?;
     drop(connections);
-    eventually("it goes on", || async {
-        (read(&dev, "full", "/count").await.ok()? == "1").then_some(())
-    })
-    .await?;
+    eventually("it goes on", || async { (read(&dev, "full", "/count").await.ok()? == "1").then_some(()) }).await?;
     dev.mark_passed();
     Ok(())
 }

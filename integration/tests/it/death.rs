@@ -19,18 +19,12 @@ fn kill_hard(pid: u32) -> Result<()> {
 
 async fn pids(dev: &DevProcess, application: &str) -> Result<Vec<u32>> {
     let instances = dev.instances(application).await?;
-    instances
-        .into_iter()
-        .map(|instance| instance.pid.context("the instance has a process"))
-        .collect()
+    instances.into_iter().map(|instance| instance.pid.context("the instance has a process")).collect()
 }
 
 /// The numbers of the `tick N` lines in order.
 async fn ticks(dev: &DevProcess, application: &str) -> Result<Vec<u64>> {
-    let output = dev
-        .pm(&["logs", application, "-n", "1000000"])
-        .await?
-        .success()?;
+    let output = dev.pm(&["logs", application, "-n", "1000000"]).await?.success()?;
     output
         .stdout
         .lines()
@@ -51,11 +45,7 @@ async fn heart_and_router_serve_from_disk_with_no_pacemaker() -> Result<()> {
     dev.kill().await?;
 
     let shutdown = CancellationToken::new();
-    let mut config = router::Config::new(
-        NodeId(1),
-        dev.data().join("router"),
-        Client::new(&[dead], "nobody")?,
-    );
+    let mut config = router::Config::new(NodeId(1), dev.data().join("router"), Client::new(&[dead], "nobody")?);
     config.listen = "127.0.0.1:0".parse()?;
     let running = router::start(config, shutdown.clone()).await?;
 
@@ -81,11 +71,7 @@ async fn acknowledged_changes_survive_a_kill() -> Result<()> {
 
         let list = dev.pm(&["workspace", "list"]).await?.success()?;
         for earlier in 1..=round {
-            assert!(
-                list.stdout.contains(&format!("kept-{earlier}")),
-                "{}",
-                list.stdout
-            );
+            assert!(list.stdout.contains(&format!("kept-{earlier}")), "{}", list.stdout);
         }
     }
     dev.mark_passed();
@@ -99,16 +85,7 @@ async fn deployment_continues_after_a_kill() -> Result<()> {
     let gate = dev.shared().join("gate");
     let wait = format!("while [ ! -e {} ]; do sleep 0.05; done", gate.display());
     application.startup(&[&wait])?;
-    let output = dev
-        .pm(&[
-            "deploy",
-            application.argument()?,
-            "--detach",
-            "--format",
-            "json",
-        ])
-        .await?
-        .success()?;
+    let output = dev.pm(&["deploy", application.argument()?, "--detach", "--format", "json"]).await?.success()?;
     let job = output.json::<serde_json::Value>()?["job"].to_string();
 
     dev.kill().await?;
@@ -136,9 +113,7 @@ async fn a_killed_instance_is_restarted_and_no_client_sees_it() -> Result<()> {
     eventually("another process takes its place", || async {
         let now = pids(&dev, "pair").await.ok()?;
         let instances = dev.instances("pair").await.ok()?;
-        let all_run = instances
-            .iter()
-            .all(|instance| instance.state == InstanceState::Running);
+        let all_run = instances.iter().all(|instance| instance.state == InstanceState::Running);
         (all_run && now.len() == 2 && !now.contains(&before[0])).then_some(())
     })
     .await?;
@@ -175,10 +150,7 @@ async fn crash_loop_backs_off_without_affecting_a_healthy_application() -> Resul
 
     load.stop().await.all_answered()?;
     std::fs::remove_file(&crash)?;
-    eventually("the instance runs again", || async {
-        body(&dev, "loop").await.ok()
-    })
-    .await?;
+    eventually("the instance runs again", || async { body(&dev, "loop").await.ok() }).await?;
     dev.mark_passed();
     Ok(())
 }
@@ -201,10 +173,7 @@ async fn a_signal_ends_the_cluster_and_only_ctrl_c_ends_the_applications() -> Re
 
     dev.spawn()?;
     dev.ready().await?;
-    eventually("the application is started again", || async {
-        body(&dev, "hello").await.ok()
-    })
-    .await?;
+    eventually("the application is started again", || async { body(&dev, "hello").await.ok() }).await?;
     dev.mark_passed();
     Ok(())
 }
@@ -215,24 +184,9 @@ async fn a_second_dev_in_the_same_directory_is_refused() -> Result<()> {
     let data = dev.data();
     let data = data.to_str().context("the path is UTF-8")?;
 
-    let output = dev
-        .pm(&[
-            "dev",
-            "--data-dir",
-            data,
-            "--api-port",
-            "0",
-            "--router-port",
-            "0",
-        ])
-        .await?
-        .failure()?;
+    let output = dev.pm(&["dev", "--data-dir", data, "--api-port", "0", "--router-port", "0"]).await?.failure()?;
 
-    assert!(
-        output.stderr.contains(&dev.pid()?.to_string()),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains(&dev.pid()?.to_string()), "{}", output.stderr);
     dev.mark_passed();
     Ok(())
 }
@@ -244,18 +198,7 @@ async fn port_in_use_error_names_the_port_and_its_flag() -> Result<()> {
     let data = dev.directory().join("other");
     let data = data.to_str().context("the path is UTF-8")?;
 
-    let output = dev
-        .pm(&[
-            "dev",
-            "--data-dir",
-            data,
-            "--api-port",
-            "0",
-            "--router-port",
-            &port,
-        ])
-        .await?
-        .failure()?;
+    let output = dev.pm(&["dev", "--data-dir", data, "--api-port", "0", "--router-port", &port]).await?.failure()?;
 
     assert!(output.stderr.contains(&port), "{}", output.stderr);
     assert!(output.stderr.contains("--router-port"), "{}", output.stderr);
@@ -328,10 +271,7 @@ mod gate {
         let ticks = ticks(&dev, "steady").await?;
         assert!(has_no_gap(&ticks), "{ticks:?}");
         let instance = &dev.instances("steady").await?[0];
-        assert_eq!(
-            (instance.state, instance.restarts),
-            (InstanceState::Running, 0)
-        );
+        assert_eq!((instance.state, instance.restarts), (InstanceState::Running, 0));
         dev.mark_passed();
         Ok(())
     }

@@ -32,9 +32,7 @@ async fn roll_back_on_terminal(dev: &DevProcess, answer: &str) -> Result<Option<
         .stderr(terminal.slave)
         .kill_on_drop(true)
         .status();
-    Ok(tokio::time::timeout(default_timeout(), child)
-        .await??
-        .code())
+    Ok(tokio::time::timeout(default_timeout(), child).await??.code())
 }
 
 #[tokio::test]
@@ -42,11 +40,7 @@ async fn failed_first_deployment_is_corrected_and_retried_without_a_build() -> R
     let dev = DevProcess::start().await?;
     let mut shop = TestApp::command("shop", "sh -c 'echo built=$(cat index.html); exit 1'")?;
     shop.prepare(&["date +%s%N > index.html"])?;
-    let failed = dev
-        .pm(&["deploy", shop.argument()?])
-        .await?
-        .failure()?
-        .stderr;
+    let failed = dev.pm(&["deploy", shop.argument()?]).await?.failure()?.stderr;
 
     let set = ["set", "shop", "command=python3 -m http.server %(port)d"];
     let saved = dev.pm(&set).await?.success()?.stderr;
@@ -66,9 +60,7 @@ async fn replaced_secret_stays_replaced_in_a_promotion_and_a_rollback_asks_first
     pm_line(&dev, "env set shop TOKEN <<< leaked-token").await?;
     deploy(&dev, &shop).await?;
     shop.file("body.txt", "two")?;
-    dev.pm(&["deploy", shop.argument()?, "--no-promote"])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", shop.argument()?, "--no-promote"]).await?.success()?;
 
     pm_line(&dev, "env set shop TOKEN <<< fresh-token").await?;
     pm_line(&dev, "release promote shop 2").await?;
@@ -80,10 +72,8 @@ async fn replaced_secret_stays_replaced_in_a_promotion_and_a_rollback_asks_first
     assert_eq!(dev.application("shop").await?.job, None);
     assert_eq!(token(&dev).await?, "newest-token");
     assert_eq!(roll_back_on_terminal(&dev, "yes\n").await?, Some(0));
-    eventually("the confirmed rollback is done", || async {
-        (token(&dev).await.ok()? == "fresh-token").then_some(())
-    })
-    .await?;
+    eventually("the confirmed rollback is done", || async { (token(&dev).await.ok()? == "fresh-token").then_some(()) })
+        .await?;
     dev.mark_passed();
     Ok(())
 }

@@ -38,11 +38,7 @@ async fn workspace_is_deleted_once_it_is_empty() -> Result<()> {
     pm(&["deploy", site.argument()?]).await?.success()?;
 
     let refused = dev.pm(&["workspace", "delete", "trial"]).await?.failure()?;
-    assert!(
-        refused.stderr.contains("1 application"),
-        "{}",
-        refused.stderr
-    );
+    assert!(refused.stderr.contains("1 application"), "{}", refused.stderr);
     pm(&["delete", "hello", "--yes"]).await?.success()?;
     dev.pm(&["workspace", "delete", "trial"]).await?.success()?;
 
@@ -59,11 +55,7 @@ mod gate {
     async fn deleted_application_finishes_in_flight_requests_and_frees_its_name() -> Result<()> {
         let dev = DevProcess::start().await?;
         let (started_at, release) = (dev.shared().join("begun"), dev.shared().join("release"));
-        let command = format!(
-            "python3 server.py %(port)d {} {}",
-            started_at.display(),
-            release.display()
-        );
+        let command = format!("python3 server.py %(port)d {} {}", started_at.display(), release.display());
         let application = TestApp::command("shop", &command)?;
         application.file("server.py", SERVER)?;
         deploy(&dev, &application).await?;
@@ -71,19 +63,13 @@ mod gate {
         let host = DevProcess::host("shop");
 
         let unconfirmed = dev.pm(&["delete", "shop"]).await?.failure()?;
-        assert!(
-            unconfirmed.stderr.contains("pm app delete shop --yes"),
-            "{}",
-            unconfirmed.stderr
-        );
+        assert!(unconfirmed.stderr.contains("pm app delete shop --yes"), "{}", unconfirmed.stderr);
         assert_eq!(body(&dev, "shop").await?, "ok");
 
         let pending = dev.get(&host, "/held");
         let deletion = async {
-            eventually("the request has reached the application", || async {
-                started_at.exists().then_some(())
-            })
-            .await?;
+            eventually("the request has reached the application", || async { started_at.exists().then_some(()) })
+                .await?;
             let arguments = ["delete", "shop", "--yes", "--detach", "--format", "json"];
             let started: JobStarted = dev.pm(&arguments).await?.success()?.json()?;
             eventually("its hostname goes nowhere", || async {

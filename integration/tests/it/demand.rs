@@ -25,31 +25,15 @@ ThreadingHTTPServer(("", int(os.environ["PORT"])), Request).serve_forever()
 "#;
 
 async fn wait_asleep(dev: &DevProcess) -> Result<()> {
-    eventually("the instance sleeps", || async {
-        dev.instances("old")
-            .await
-            .ok()?
-            .first()?
-            .is_asleep
-            .then_some(())
-    })
-    .await
+    eventually("the instance sleeps", || async { dev.instances("old").await.ok()?.first()?.is_asleep.then_some(()) })
+        .await
 }
 
 async fn wait_for_quantity(dev: &DevProcess, name: &str, wanted: u32) -> Result<()> {
     eventually(&format!("`{name}` has {wanted} instances"), || async {
         let view = dev.application("shop").await.ok()?;
-        let type_view = view
-            .versions
-            .first()?
-            .instance_types
-            .iter()
-            .find(|one| one.name.as_str() == name)?;
-        let running = type_view
-            .instances
-            .iter()
-            .filter(|one| one.pid.is_some())
-            .count();
+        let type_view = view.versions.first()?.instance_types.iter().find(|one| one.name.as_str() == name)?;
+        let running = type_view.instances.iter().filter(|one| one.pid.is_some()).count();
         (type_view.quantity == wanted && running == wanted as usize).then_some(())
     })
     .await
@@ -65,33 +49,19 @@ mod gate {
         old.file("sleeper.py", SLEEPER)?;
         old.startup(&["printf 'startup ' >> starts"])?;
         old.set("/instances/0/sleep", json!("5s"))?;
-        old.set(
-            "/instances/0/crons",
-            json!([{"name": "yearly", "runspec": "0 0 29 2 *", "uri": "/"}]),
-        )?;
+        old.set("/instances/0/crons", json!([{"name": "yearly", "runspec": "0 0 29 2 *", "uri": "/"}]))?;
         dev.pm(&["deploy", old.argument()?]).await?.success()?;
         let host = DevProcess::host("old");
         wait_asleep(&dev).await?;
-        assert!(
-            dev.pm(&["status", "old"])
-                .await?
-                .success()?
-                .stdout
-                .contains("asleep")
-        );
+        assert!(dev.pm(&["status", "old"]).await?.success()?.stdout.contains("asleep"));
 
         let post = format!("POST /long HTTP/1.1\r\nHost: {host}\r\nContent-Length: 0\r\n\r\n");
         let response = Connection::open(dev.router()?).await?.send(&post).await?;
         assert_eq!(response.text(), "startup process process ");
 
         wait_asleep(&dev).await?;
-        dev.pm(&["cron", "run", "old", "web/yearly"])
-            .await?
-            .success()?;
-        assert_eq!(
-            dev.get(&host, "/").await?.text(),
-            "startup process process process "
-        );
+        dev.pm(&["cron", "run", "old", "web/yearly"]).await?.success()?;
+        assert_eq!(dev.get(&host, "/").await?.text(), "startup process process process ");
         dev.mark_passed();
         Ok(())
     }
@@ -107,19 +77,14 @@ mod gate {
             "if self.path == '/backlog':\n            self.answer(200, open('{}').read())\n        elif self.path == \"/instance\"",
             backlog.display()
         );
-        shop.file(
-            "server.py",
-            &server.replace("if self.path == \"/instance\"", &route),
-        )?;
+        shop.file("server.py", &server.replace("if self.path == \"/instance\"", &route))?;
         let runtime = |command| json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": command}});
         shop.set("/instances", json!([
         {"name": "web", "runtime": runtime("python3 -u server.py %(port)d"), "scale": {"max": 3, "requests": 5, "cooldown": "2s"}},
         {"name": "worker", "runtime": runtime("sleep 1000"), "standalone": true, "scale": {"min": 0, "max": 9, "url": "/backlog", "backlog": 100, "cooldown": "2s"}},
     ]))?;
         dev.pm(&["deploy", shop.argument()?]).await?.success()?;
-        dev.pm(&["workspace", "limit", "default", "--instances", "5"])
-            .await?
-            .success()?;
+        dev.pm(&["workspace", "limit", "default", "--instances", "5"]).await?.success()?;
         let host = DevProcess::host("shop");
 
         let load = dev.load(&host, 1)?;
@@ -128,22 +93,13 @@ mod gate {
         wait_for_quantity(&dev, "worker", 2).await?;
         load.stop().await.all_answered()?;
         let reason = dev.pm(&["why", "shop"]).await?.success()?.stdout;
-        assert!(
-            reason.contains("requests per second, and its `max` allows no more"),
-            "{reason}"
-        );
-        assert!(
-            reason.contains("700 tasks were waiting, and its workspace allows no more"),
-            "{reason}"
-        );
+        assert!(reason.contains("requests per second, and its `max` allows no more"), "{reason}");
+        assert!(reason.contains("700 tasks were waiting, and its workspace allows no more"), "{reason}");
 
         fs::write(&backlog, "0")?;
         let trickle = async {
             loop {
-                anyhow::ensure!(
-                    dev.get(&host, "/slow").await?.status == 200,
-                    "a request failed while the type shrank"
-                );
+                anyhow::ensure!(dev.get(&host, "/slow").await?.status == 200, "a request failed while the type shrank");
             }
         };
         tokio::select! {
@@ -158,10 +114,7 @@ mod gate {
     #[tokio::test]
     async fn a_failing_backlog_url_is_explained_and_a_worker_starts_despite_sleep() -> Result<()> {
         let dev = DevProcess::start().await?;
-        let server = format!(
-            "python3 -m http.server -d {} %(port)d",
-            dev.shared().display()
-        );
+        let server = format!("python3 -m http.server -d {} %(port)d", dev.shared().display());
         let mut shop = TestApp::command("shop", &server)?;
         let runtime = |command: &str| json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": command}});
         shop.set("/instances", json!([
@@ -177,9 +130,7 @@ mod gate {
 
         eventually("`pm why` reports the failure", || async {
             let reason = dev.pm(&["why", "shop"]).await.ok()?.stdout;
-            reason
-                .contains("`scale.url`: the response was 404")
-                .then_some(())
+            reason.contains("`scale.url`: the response was 404").then_some(())
         })
         .await?;
         fs::write(dev.shared().join("backlog"), "2")?;

@@ -43,24 +43,16 @@ fn packages(dev: &DevProcess) -> Result<BTreeSet<PathBuf>> {
 #[tokio::test]
 async fn dev_deploys_a_directory_at_its_start() -> Result<()> {
     let sample = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests/hello");
-    let options = DevOptions {
-        deploy: Some(sample),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { deploy: Some(sample), ..DevOptions::default() };
     let dev = DevProcess::start_with(options).await?;
 
     let output = eventually("pm dev says where it answers", || async {
         let output = fs::read_to_string(dev.directory().join("pm.err")).ok()?;
-        output
-            .contains("http://web.hello.default.localhost:")
-            .then_some(output)
+        output.contains("http://web.hello.default.localhost:").then_some(output)
     })
     .await?;
 
-    assert!(
-        output.contains("Release 1 of `hello` answers (status 200)"),
-        "{output}"
-    );
+    assert!(output.contains("Release 1 of `hello` answers (status 200)"), "{output}");
     assert!(body(&dev, "hello").await?.contains("Hello."));
     dev.mark_passed();
     Ok(())
@@ -69,17 +61,12 @@ async fn dev_deploys_a_directory_at_its_start() -> Result<()> {
 #[tokio::test]
 async fn dev_keeps_running_when_its_first_deployment_fails() -> Result<()> {
     let application = TestApp::command("stillborn", "false %(port)d")?;
-    let options = DevOptions {
-        deploy: Some(application.path().to_owned()),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { deploy: Some(application.path().to_owned()), ..DevOptions::default() };
     let dev = DevProcess::start_with(options).await?;
 
     eventually("pm dev says that it goes on", || async {
         let output = fs::read_to_string(dev.directory().join("pm.err")).ok()?;
-        output
-            .contains("The cluster is still running")
-            .then_some(())
+        output.contains("The cluster is still running").then_some(())
     })
     .await?;
 
@@ -96,16 +83,12 @@ async fn unpromoted_release_waits_alongside_the_current_one() -> Result<()> {
     deploy(&dev, &application).await?;
     application.file("site/index.html", "two")?;
 
-    dev.pm(&["deploy", application.argument()?, "--no-promote"])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", application.argument()?, "--no-promote"]).await?.success()?;
 
     assert_eq!(body(&dev, "hello").await?, "one");
     let versioned = dev.get("2.web.hello.default.localhost", "/").await?;
     assert_eq!((versioned.status, versioned.text().as_str()), (200, "two"));
-    dev.pm(&["version", "promote", "hello", "2"])
-        .await?
-        .success()?;
+    dev.pm(&["version", "promote", "hello", "2"]).await?.success()?;
     assert_eq!(body(&dev, "hello").await?, "two");
     dev.mark_passed();
     Ok(())
@@ -116,16 +99,7 @@ async fn detached_deployment_continues_in_the_cluster() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
 
-    let output = dev
-        .pm(&[
-            "deploy",
-            application.argument()?,
-            "--detach",
-            "--format",
-            "json",
-        ])
-        .await?
-        .success()?;
+    let output = dev.pm(&["deploy", application.argument()?, "--detach", "--format", "json"]).await?.success()?;
     let job = output.json::<Value>()?["job"].to_string();
     dev.pm(&["job", "follow", &job]).await?.success()?;
 
@@ -156,18 +130,11 @@ async fn every_listing_supports_json_output() -> Result<()> {
     ] {
         let human = dev.pm(arguments).await?.success()?;
         assert!(!human.stdout.trim().is_empty(), "{arguments:?}");
-        let json = dev
-            .pm(&[arguments, &["--format", "json"]].concat())
-            .await?
-            .success()?;
-        json.json::<Value>()
-            .with_context(|| format!("{arguments:?}"))?;
+        let json = dev.pm(&[arguments, &["--format", "json"]].concat()).await?.success()?;
+        json.json::<Value>().with_context(|| format!("{arguments:?}"))?;
         assert_eq!(json.stderr, "", "{arguments:?}");
     }
-    let view: ApplicationView = dev
-        .pm(&["status", "hello", "--format", "json"])
-        .await?
-        .json()?;
+    let view: ApplicationView = dev.pm(&["status", "hello", "--format", "json"]).await?.json()?;
     assert_eq!(view.current.map(|version| version.0), Some(1));
     dev.mark_passed();
     Ok(())
@@ -176,15 +143,11 @@ async fn every_listing_supports_json_output() -> Result<()> {
 #[tokio::test]
 async fn same_application_name_can_be_used_in_different_workspaces() -> Result<()> {
     let dev = DevProcess::start().await?;
-    dev.pm(&["workspace", "create", "test", "--name", "Test bench"])
-        .await?
-        .success()?;
+    dev.pm(&["workspace", "create", "test", "--name", "Test bench"]).await?.success()?;
     deploy(&dev, &TestApp::site("hello", "default")?).await?;
     let other = TestApp::site("hello", "test")?;
 
-    dev.pm(&["deploy", other.argument()?, "--workspace", "test"])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", other.argument()?, "--workspace", "test"]).await?.success()?;
 
     assert_eq!(body(&dev, "hello").await?, "default");
     let answer = dev.get("web.hello.test.localhost", "/").await?;
@@ -205,11 +168,7 @@ async fn a_hostname_belongs_to_one_application() -> Result<()> {
 
     let output = dev.pm(&["deploy", second.argument()?]).await?.failure()?;
 
-    assert!(
-        output.stderr.contains("shop.example.com"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("shop.example.com"), "{}", output.stderr);
     for host in ["shop.example.com", "a.b.shop.example.com"] {
         assert_eq!(dev.get(host, "/").await?.text(), "first");
     }

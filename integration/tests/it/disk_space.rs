@@ -30,10 +30,7 @@ async fn on_disk(size: usize) -> Result<(DataDisk, DevProcess)> {
 async fn deploy_noise(dev: &DevProcess, name: &str, text: &str) -> Result<()> {
     let site = TestApp::site(name, text)?;
     let mut noise = std::io::Read::take(std::fs::File::open("/dev/urandom")?, 2 * MEGABYTE);
-    std::io::copy(
-        &mut noise,
-        &mut std::fs::File::create(site.path().join("site/noise"))?,
-    )?;
+    std::io::copy(&mut noise, &mut std::fs::File::create(site.path().join("site/noise"))?)?;
     deploy(dev, &site).await.map(drop)
 }
 
@@ -51,52 +48,26 @@ async fn deleted_applications_and_old_versions_free_a_crowded_disk() -> Result<(
     }
     deploy_noise(&dev, "blog", "one").await?;
     let before = measure(&dev).await?;
-    let names: Vec<&str> = before
-        .applications
-        .iter()
-        .map(|one| one.name.as_str())
-        .collect();
+    let names: Vec<&str> = before.applications.iter().map(|one| one.name.as_str()).collect();
     ensure!(names == ["shop", "blog"], "{before:?}");
-    ensure!(
-        before.applications[0].versions >= 8 * MEGABYTE,
-        "{before:?}"
-    );
+    ensure!(before.applications[0].versions >= 8 * MEGABYTE, "{before:?}");
     let output = dev.pm(&["cluster", "disk"]).await?.success()?.stdout;
-    ensure!(
-        output.contains("% full") && output.contains("shop"),
-        "{output}"
-    );
+    ensure!(output.contains("% full") && output.contains("shop"), "{output}");
     let entries = |directory: PathBuf| std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let stored = || {
-        entries(dev.data().join("pacemaker/packages"))
-            .flat_map(|shard| entries(shard.path()))
-            .count()
-    };
-    let unpacked = || {
-        entries(dev.data().join("heart/packages"))
-            .filter(|one| one.file_name() != "partial")
-            .count()
-    };
+    let stored = || entries(dev.data().join("pacemaker/packages")).flat_map(|shard| entries(shard.path())).count();
+    let unpacked = || entries(dev.data().join("heart/packages")).filter(|one| one.file_name() != "partial").count();
     ensure!((stored(), unpacked()) == (5, 5));
 
     for version in ["1", "2"] {
-        dev.pm(&["version", "deregister", "shop", version])
-            .await?
-            .success()?;
+        dev.pm(&["version", "deregister", "shop", version]).await?.success()?;
     }
     dev.pm(&["delete", "blog", "--yes"]).await?.success()?;
     // After this cleanup, only the crowded disk can cause another one.
-    eventually("the heart has removed the blog", || async {
-        (unpacked() == 4).then_some(())
-    })
-    .await?;
+    eventually("the heart has removed the blog", || async { (unpacked() == 4).then_some(()) }).await?;
     let ballast = usize::try_from(before.fill.free - 45 * MEGABYTE)?;
     std::fs::write(disk.ballast(), vec![0; ballast])?;
 
-    eventually("two packages are left", || async {
-        ((stored(), unpacked()) == (2, 2)).then_some(())
-    })
-    .await?;
+    eventually("two packages are left", || async { ((stored(), unpacked()) == (2, 2)).then_some(()) }).await?;
     let audit = dev.pm(&["audit"]).await?.success()?.stdout;
     ensure!(audit.contains("dropped release 1"), "{audit}");
     ensure!(audit.contains("deleted application `blog`"), "{audit}");
@@ -114,9 +85,7 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
     let (disk, mut dev) = on_disk(200 << 20).await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
     let shell = async |statement: &str| {
-        let output =
-            PmOutput::with_input(&dev.config_home(), &["service", "shell", "shop"], statement)
-                .await?;
+        let output = PmOutput::with_input(&dev.config_home(), &["service", "shell", "shop"], statement).await?;
         anyhow::Ok(output.success()?.stdout)
     };
     shell("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 100000) a;").await?;
@@ -130,10 +99,7 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
     .await?;
     let before = measure(&dev).await?;
     let shop = &before.applications[0];
-    ensure!(
-        shop.data > 5 * MEGABYTE && shop.backups > MEGABYTE,
-        "{before:?}"
-    );
+    ensure!(shop.data > 5 * MEGABYTE && shop.backups > MEGABYTE, "{before:?}");
 
     std::fs::File::create(disk.ballast())?;
     disk.fill()?;
@@ -142,15 +108,9 @@ async fn rows_and_services_can_be_deleted_on_a_full_disk() -> Result<()> {
     ensure!(refused.stderr.contains("disk"), "{}", refused.stderr);
     let text = shell("DROP TABLE notes;").await?;
     ensure!(text.contains("DROP TABLE"), "{text}");
-    dev.pm(&["delete", "shop", "--yes", "--no-backup"])
-        .await?
-        .success()?;
+    dev.pm(&["delete", "shop", "--yes", "--no-backup"]).await?.success()?;
     eventually("changes are accepted again", || async {
-        dev.pm(&["workspace", "create", "other"])
-            .await
-            .ok()?
-            .success()
-            .ok()
+        dev.pm(&["workspace", "create", "other"]).await.ok()?.success().ok()
     })
     .await?;
     dev.end_by(Signal::SIGINT).await?;

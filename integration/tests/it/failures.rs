@@ -25,39 +25,23 @@ impl Fixture {
         let application = TestApp::server("victim", "one")?;
         deploy(&dev, &application).await?;
         let instances = instance_directories(&dev);
-        Ok(Self {
-            processes: processes_of(&dev.data()),
-            application,
-            dev,
-            instances,
-        })
+        Ok(Self { processes: processes_of(&dev.data()), application, dev, instances })
     }
 
     async fn deploy_failing(&self) -> Result<PmOutput> {
-        let output = self
-            .dev
-            .pm(&["deploy", self.application.argument()?])
-            .await?
-            .failure()?;
-        assert!(
-            output.stderr.lines().count() <= SCREEN_LINES,
-            "{}",
-            output.stderr
-        );
+        let output = self.dev.pm(&["deploy", self.application.argument()?]).await?.failure()?;
+        assert!(output.stderr.lines().count() <= SCREEN_LINES, "{}", output.stderr);
         Ok(output)
     }
 
     /// Release 1 serves, and nothing is left of what failed.
     async fn ends_as_before(self) -> Result<()> {
         assert_eq!(body(&self.dev, "victim").await?, "one");
-        eventually(
-            "no process and no directory of the failed version is left",
-            || async {
-                let is_clean = processes_of(&self.dev.data()) == self.processes
-                    && instance_directories(&self.dev) == self.instances;
-                is_clean.then_some(())
-            },
-        )
+        eventually("no process and no directory of the failed version is left", || async {
+            let is_clean =
+                processes_of(&self.dev.data()) == self.processes && instance_directories(&self.dev) == self.instances;
+            is_clean.then_some(())
+        })
         .await?;
         eventually("the cluster has forgotten its instances", || async {
             let view = self.dev.application("victim").await.ok()?;
@@ -80,18 +64,12 @@ impl Fixture {
 }
 
 fn instance_directories(dev: &DevProcess) -> usize {
-    std::fs::read_dir(dev.data().join("heart/instances"))
-        .map(Iterator::count)
-        .unwrap_or_default()
+    std::fs::read_dir(dev.data().join("heart/instances")).map(Iterator::count).unwrap_or_default()
 }
 
 fn shows(output: &PmOutput, parts: &[&str]) {
     for part in parts {
-        assert!(
-            output.stderr.contains(part),
-            "{part:?} is missing in:\n{}",
-            output.stderr
-        );
+        assert!(output.stderr.contains(part), "{part:?} is missing in:\n{}", output.stderr);
     }
 }
 
@@ -110,9 +88,7 @@ async fn a_broken_manifest_is_not_sent() -> Result<()> {
 #[tokio::test]
 async fn a_runtime_that_no_node_offers_is_refused() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
-    fixture
-        .application
-        .set("/instances/0/runtime/version", 9.into())?;
+    fixture.application.set("/instances/0/runtime/version", 9.into())?;
 
     let output = fixture.deploy_failing().await?;
 
@@ -123,38 +99,20 @@ async fn a_runtime_that_no_node_offers_is_refused() -> Result<()> {
 #[tokio::test]
 async fn a_failing_prepare_command_shows_its_output() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
-    fixture
-        .application
-        .prepare(&["echo before", "ls /nowhere/at/all", "echo after"])?;
+    fixture.application.prepare(&["echo before", "ls /nowhere/at/all", "echo after"])?;
 
     let output = fixture.deploy_failing().await?;
 
-    shows(
-        &output,
-        &[
-            "Building the release FAILED",
-            "prepare_failed",
-            "before",
-            "/nowhere/at/all",
-            "pm why job:",
-        ],
-    );
+    shows(&output, &["Building the release FAILED", "prepare_failed", "before", "/nowhere/at/all", "pm why job:"]);
     assert!(!output.stderr.contains("| after"), "{}", output.stderr);
-    assert_eq!(
-        output.stderr.matches("| before").count(),
-        1,
-        "{}",
-        output.stderr
-    );
+    assert_eq!(output.stderr.matches("| before").count(), 1, "{}", output.stderr);
     fixture.ends_as_before().await
 }
 
 #[tokio::test]
 async fn a_failing_startup_command_shows_its_output() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
-    fixture
-        .application
-        .startup(&["echo warming up", "exit 7"])?;
+    fixture.application.startup(&["echo warming up", "exit 7"])?;
 
     let output = fixture.deploy_failing().await?;
 
@@ -165,10 +123,7 @@ async fn a_failing_startup_command_shows_its_output() -> Result<()> {
 #[tokio::test]
 async fn a_program_that_does_not_exist_is_named() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
-    fixture.application.set(
-        "/instances/0/runtime/parameters/launch_command",
-        "no-such-program %(port)d".into(),
-    )?;
+    fixture.application.set("/instances/0/runtime/parameters/launch_command", "no-such-program %(port)d".into())?;
 
     let output = fixture.deploy_failing().await?;
 
@@ -181,13 +136,8 @@ async fn process_that_never_listens_fails_the_deployment() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
     let code = "import time\nprint('dreaming', flush=True)\ntime.sleep(600)";
     fixture.application.file("server.py", code)?;
-    fixture
-        .application
-        .set("/instances/0/runtime/parameters/start_timeout", 1.into())?;
-    fixture.application.set(
-        "/instances/0/stop",
-        json!({ "signal": "TERM", "grace": "1s" }),
-    )?;
+    fixture.application.set("/instances/0/runtime/parameters/start_timeout", 1.into())?;
+    fixture.application.set("/instances/0/stop", json!({ "signal": "TERM", "grace": "1s" }))?;
 
     let output = fixture.deploy_failing().await?;
 
@@ -198,10 +148,9 @@ async fn process_that_never_listens_fails_the_deployment() -> Result<()> {
 #[tokio::test]
 async fn release_listening_on_the_wrong_address_does_not_replace_a_working_one() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
-    fixture.application.set(
-        "/instances/0/runtime/parameters/launch_command",
-        "python3 -m http.server %(port)d --bind ::1".into(),
-    )?;
+    fixture
+        .application
+        .set("/instances/0/runtime/parameters/launch_command", "python3 -m http.server %(port)d --bind ::1".into())?;
 
     let output = fixture.deploy_failing().await?;
 
@@ -213,12 +162,8 @@ async fn release_listening_on_the_wrong_address_does_not_replace_a_working_one()
 async fn a_health_path_that_does_not_answer_is_named() -> Result<()> {
     let mut fixture = Fixture::new(DevOptions::default()).await?;
     fixture.application.file("unhealthy", "")?;
-    fixture
-        .application
-        .set("/instances/0/health", json!({ "path": "/up" }))?;
-    fixture
-        .application
-        .set("/instances/0/runtime/parameters/start_timeout", 1.into())?;
+    fixture.application.set("/instances/0/health", json!({ "path": "/up" }))?;
+    fixture.application.set("/instances/0/runtime/parameters/start_timeout", 1.into())?;
 
     let output = fixture.deploy_failing().await?;
 
@@ -229,10 +174,7 @@ async fn a_health_path_that_does_not_answer_is_named() -> Result<()> {
 #[tokio::test]
 async fn node_without_a_free_port_reports_the_reason() -> Result<()> {
     // Two ports: one for release 1; a stranger has the other.
-    let options = DevOptions {
-        instance_ports: Some(2),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { instance_ports: Some(2), ..DevOptions::default() };
     let fixture = Fixture::new(options).await?;
     let used_port = fixture.dev.instances("victim").await?[0].port;
     let ports = fixture.dev.ports();
@@ -254,10 +196,7 @@ async fn a_failed_first_deployment_leaves_nothing() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command("stillborn", "false %(port)d")?;
 
-    let output = dev
-        .pm(&["deploy", application.argument()?])
-        .await?
-        .failure()?;
+    let output = dev.pm(&["deploy", application.argument()?]).await?.failure()?;
 
     assert!(output.stderr.contains("exit"), "{}", output.stderr);
     let answer = dev.get(&DevProcess::host("stillborn"), "/").await?;
@@ -277,13 +216,7 @@ async fn an_aborted_deployment_is_undone() -> Result<()> {
     fixture.application.startup(&["sleep 600"])?;
     let output = fixture
         .dev
-        .pm(&[
-            "deploy",
-            fixture.application.argument()?,
-            "--detach",
-            "--format",
-            "json",
-        ])
+        .pm(&["deploy", fixture.application.argument()?, "--detach", "--format", "json"])
         .await?
         .success()?;
     let job = output.json::<serde_json::Value>()?["job"].to_string();
@@ -301,9 +234,7 @@ mod gate {
     #[tokio::test]
     async fn process_that_exits_shows_its_last_output() -> Result<()> {
         let mut fixture = Fixture::new(DevOptions::default()).await?;
-        fixture
-            .application
-            .file("server.py", "raise SystemExit('no database')")?;
+        fixture.application.file("server.py", "raise SystemExit('no database')")?;
         fixture.application.set("/instances/0/quantity", 2.into())?;
 
         let output = fixture.deploy_failing().await?;

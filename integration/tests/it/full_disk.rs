@@ -40,11 +40,7 @@ impl DataDisk {
         std::fs::rename(path, &moved_dir)?;
         std::fs::create_dir(path)?;
         let disk = Self(testing::SmallDisk::mount(path, size));
-        let copied = std::process::Command::new("cp")
-            .arg("-a")
-            .arg(moved_dir.join("."))
-            .arg(path)
-            .status()?;
+        let copied = std::process::Command::new("cp").arg("-a").arg(moved_dir.join(".")).arg(path).status()?;
         ensure!(copied.success(), "copying to the small disk");
         Ok(disk)
     }
@@ -87,27 +83,21 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
     dev.ready().await?;
     let client = dev.client()?;
     for number in 0..ACKNOWLEDGED {
-        client
-            .create_workspace(&workspace(number)?, &format!("key-{number}"))
-            .await?;
+        client.create_workspace(&workspace(number)?, &format!("key-{number}")).await?;
     }
 
     // A change is refused while there is still room for what is under way.
     disk.fill_most()?;
     let refused = workspace(ACKNOWLEDGED)?;
     let key = format!("key-{ACKNOWLEDGED}");
-    let output = eventually("a change is refused", || async {
-        client.create_workspace(&refused, &key).await.err()
-    })
-    .await?;
+    let output =
+        eventually("a change is refused", || async { client.create_workspace(&refused, &key).await.err() }).await?;
     ensure!(output.status() == Some(507), "{output}");
 
     // An upload is refused, and says why; what runs is served and shown.
     disk.fill()?;
     let large = TestApp::site("large", "large")?;
-    let noise: String = (0..200_000_u32)
-        .map(|number| number.wrapping_mul(2_654_435_761).to_string())
-        .collect();
+    let noise: String = (0..200_000_u32).map(|number| number.wrapping_mul(2_654_435_761).to_string()).collect();
     large.file("site/noise.txt", &noise)?;
     let output = dev.pm(&["deploy", large.argument()?]).await?.failure()?;
     ensure!(output.stderr.contains("make room"), "{}", output.stderr);
@@ -116,25 +106,16 @@ async fn a_full_disk_loses_nothing_that_was_acknowledged() -> Result<()> {
 
     // With room again, changes go on without a restart.
     std::fs::remove_file(disk.ballast())?;
-    eventually("a change is taken", || async {
-        client.create_workspace(&refused, &key).await.ok()
-    })
-    .await?;
+    eventually("a change is taken", || async { client.create_workspace(&refused, &key).await.ok() }).await?;
     dev.kill().await?;
     dev.spawn()?;
     dev.ready().await?;
     let found = dev.client()?.workspaces().await?;
     for number in 0..=ACKNOWLEDGED {
         let stub = workspace(number)?.stub;
-        ensure!(
-            found.iter().any(|workspace| workspace.stub == stub),
-            "{stub} was acknowledged and is lost"
-        );
+        ensure!(found.iter().any(|workspace| workspace.stub == stub), "{stub} was acknowledged and is lost");
     }
-    eventually("the application answers", || async {
-        body(&dev, "hello").await.ok()
-    })
-    .await?;
+    eventually("the application answers", || async { body(&dev, "hello").await.ok() }).await?;
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
     dev.mark_passed();
@@ -211,10 +192,7 @@ async fn package_too_large_for_the_disk_leaves_space_for_other_changes() -> Resu
     let output = client.create_workspace(&refused, "key").await.err();
     ensure!(output.and_then(|error| error.status()) == Some(507));
     std::fs::remove_file(disk.ballast())?;
-    eventually("a change is taken", || async {
-        client.create_workspace(&refused, "key").await.ok()
-    })
-    .await?;
+    eventually("a change is taken", || async { client.create_workspace(&refused, "key").await.ok() }).await?;
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
     dev.mark_passed();
@@ -232,9 +210,7 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
     let sql = async |statement: &str| {
         let psql = r#"psql "$DATABASE_URL" -qAtc "$0""#;
-        let output = dev
-            .pm(&["run", "shop", "--", "sh", "-c", psql, statement])
-            .await?;
+        let output = dev.pm(&["run", "shop", "--", "sh", "-c", psql, statement]).await?;
         anyhow::Ok(output.success()?.stdout)
     };
     sql("CREATE TABLE notes AS SELECT md5(a::text) FROM generate_series(1, 500000) a").await?;
@@ -247,12 +223,7 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
     let free = usize::try_from(free.blocks_available() * free.fragment_size())?;
     std::fs::write(disk.ballast(), vec![0; free - (42 << 20)])?;
     eventually("the node reports its free space", || async {
-        let nodes: Value = dev
-            .pm(&["node", "show", "1", "--format", "json"])
-            .await
-            .ok()?
-            .json()
-            .ok()?;
+        let nodes: Value = dev.pm(&["node", "show", "1", "--format", "json"]).await.ok()?.json().ok()?;
         (nodes["load"]["disk_available"].as_u64()? < 50 << 20).then_some(())
     })
     .await?;
@@ -261,19 +232,13 @@ async fn restores_copies_and_deletions_on_a_full_disk_change_no_data() -> Result
         ("service restore shop --into check", "B of disk space free"),
         ("delete shop --yes", "could not make a final backup"),
     ] {
-        let text = dev
-            .pm(&command.split(' ').collect::<Vec<_>>())
-            .await?
-            .failure()?
-            .stderr;
+        let text = dev.pm(&command.split(' ').collect::<Vec<_>>()).await?.failure()?.stderr;
         ensure!(text.contains(reason), "{command}: {text}");
     }
 
     std::fs::remove_file(disk.ballast())?;
     ensure!(sql("SELECT count(*) FROM notes").await? == "500001\n");
-    dev.pm(&["delete", "shop", "--yes", "--no-backup"])
-        .await?
-        .success()?;
+    dev.pm(&["delete", "shop", "--yes", "--no-backup"]).await?.success()?;
     dev.end_by(Signal::SIGINT).await?;
     drop(disk);
     dev.mark_passed();

@@ -28,11 +28,7 @@ async fn client_generated_from_openapi_deploys_and_deletes() -> Result<()> {
 
     // It brings the libraries that its clients need.
     let python = generator.with_file_name("python3");
-    let python = if python.exists() {
-        python
-    } else {
-        "python3".into()
-    };
+    let python = if python.exists() { python } else { "python3".into() };
     let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut deploy = Command::new(python);
     deploy

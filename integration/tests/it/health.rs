@@ -60,19 +60,15 @@ async fn wait_served_by(dev: &DevProcess, name: &str, expected: &[u64]) -> Resul
 #[tokio::test]
 async fn instances_that_stay_unhealthy_are_restarted_only_once() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let health =
-        json!({"path": "/up", "interval": "100ms", "unhealthy_after": 1, "restart_after": 3});
+    let health = json!({"path": "/up", "interval": "100ms", "unhealthy_after": 1, "restart_after": 3});
     let ids = deployed(&dev, "orphan", health).await?;
-    let pids = |instances: &[common::api::InstanceView]| -> Vec<_> {
-        instances.iter().map(|one| one.pid).collect()
-    };
+    let pids = |instances: &[common::api::InstanceView]| -> Vec<_> { instances.iter().map(|one| one.pid).collect() };
     let before = pids(&dev.instances("orphan").await?);
 
     fs::write(dev.shared().join("sick"), "")?;
     let is_restarted = || async {
         let instances = dev.instances("orphan").await.ok()?;
-        let is_restarted =
-            |one: &common::api::InstanceView| one.restarts == 1 && one.unready.is_some();
+        let is_restarted = |one: &common::api::InstanceView| one.restarts == 1 && one.unready.is_some();
         instances.iter().all(is_restarted).then_some(instances)
     };
     let new_pids = pids(&eventually("each has been started anew", is_restarted).await?);
@@ -99,7 +95,8 @@ mod gate {
         fs::write(dev.shared().join(format!("sick-{}", ids[0])), "")?;
         wait_served_by(&dev, "ward", &ids[1..]).await?;
         let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
-        let output = "the health path /up answered with status 503: <h1>No database</h1>; requests go to other instances";
+        let output =
+            "the health path /up answered with status 503: <h1>No database</h1>; requests go to other instances";
         assert!(reason.contains(output), "{reason}");
         let status = dev.pm(&["status", "ward"]).await?.success()?.stdout;
         assert!(status.contains("running (unhealthy)"), "{status}");
@@ -107,19 +104,13 @@ mod gate {
         fs::write(dev.shared().join("sick"), "")?;
         wait_served_by(&dev, "ward", &ids).await?;
         let reason = dev.pm(&["why", "ward"]).await?.success()?.stdout;
-        assert!(
-            reason.contains("no other instance of its type is healthy"),
-            "{reason}"
-        );
+        assert!(reason.contains("no other instance of its type is healthy"), "{reason}");
 
         fs::remove_file(dev.shared().join("sick"))?;
         fs::remove_file(dev.shared().join(format!("sick-{}", ids[0])))?;
         let is_healthy = || async {
             let instances = dev.instances("ward").await.ok()?;
-            instances
-                .iter()
-                .all(|one| one.unready.is_none())
-                .then_some(instances)
+            instances.iter().all(|one| one.unready.is_none()).then_some(instances)
         };
         let instances = eventually("all are healthy", is_healthy).await?;
         assert!(instances.iter().all(|one| one.restarts == 0));

@@ -70,12 +70,7 @@ impl Fixture {
         deploy(&dev, &application).await?;
         let outside = tempfile::tempdir()?;
         fs::write(outside.path().join("canary"), "untouched")?;
-        Ok(Self {
-            trees: names(&dev.data().join("heart/packages"))?,
-            dev,
-            application,
-            outside,
-        })
+        Ok(Self { trees: names(&dev.data().join("heart/packages"))?, dev, application, outside })
     }
 
     /// Uploads an archive as `pm deploy` does, and deploys it; answers the job at its end.
@@ -86,10 +81,7 @@ impl Fixture {
 
     async fn upload(&self, archive: &Path) -> Result<PackageReference> {
         let bytes = fs::read(archive)?;
-        let package = PackageReference {
-            digest: Digest::of(&bytes),
-            size: bytes.len() as u64,
-        };
+        let package = PackageReference { digest: Digest::of(&bytes), size: bytes.len() as u64 };
         let client = self.dev.client()?;
         client.upload_package(&package, archive, &|_| ()).await?;
         Ok(package)
@@ -112,11 +104,7 @@ impl Fixture {
             project: common::api::applications::ProjectFacts::default(),
             confirms: None,
         };
-        let key = format!(
-            "{}{}",
-            package.digest,
-            self.dev.application("victim").await?.versions.len()
-        );
+        let key = format!("{}{}", package.digest, self.dev.application("victim").await?.versions.len());
         let job = client.deploy(&request, &key).await?.job;
         let mut after = Generation(0);
         loop {
@@ -139,8 +127,7 @@ impl Fixture {
         assert_eq!(canary, "untouched");
         eventually("nothing of the refused version is left", || async {
             let packages = self.dev.data().join("heart/packages");
-            let is_clean = names(&packages).ok()? == self.trees
-                && names(&packages.join("partial")).ok()?.is_empty();
+            let is_clean = names(&packages).ok()? == self.trees && names(&packages.join("partial")).ok()?.is_empty();
             let view = self.dev.application("victim").await.ok()?;
             let others = view.versions.iter().filter(|version| !version.is_current);
             let instances: usize = others
@@ -167,10 +154,7 @@ async fn path_traversal_and_archive_bombs_are_rejected_without_leftovers() -> Re
     ];
     let path = |kind: &str| archives.path().join(kind);
     let mut python = Command::new("python3");
-    python
-        .args(["-c", ARCHIVES])
-        .arg(fixture.outside.path())
-        .arg(fixture.application.path().join("manifest.yml"));
+    python.args(["-c", ARCHIVES]).arg(fixture.outside.path()).arg(fixture.application.path().join("manifest.yml"));
     for (kind, _) in kinds {
         python.arg(kind).arg(path(kind));
     }
@@ -184,10 +168,7 @@ async fn path_traversal_and_archive_bombs_are_rejected_without_leftovers() -> Re
         assert_eq!(failure.code, "package_refused", "{kind}: {failure:?}");
         assert!(failure.message.contains(words), "{kind}: {failure:?}");
         fixture.assert_unchanged().await.context(kind)?;
-        let output = fixture
-            .dev
-            .pm(&["job", "follow", &job.id.to_string()])
-            .await?;
+        let output = fixture.dev.pm(&["job", "follow", &job.id.to_string()]).await?;
         assert!(output.stderr.contains(words), "{kind}: {}", output.stderr);
     }
     fixture.dev.mark_passed();
@@ -195,8 +176,7 @@ async fn path_traversal_and_archive_bombs_are_rejected_without_leftovers() -> Re
 }
 
 #[tokio::test]
-async fn a_project_with_a_virtual_environment_and_a_socket_is_deployed_with_notices() -> Result<()>
-{
+async fn a_project_with_a_virtual_environment_and_a_socket_is_deployed_with_notices() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::server("shop", "one")?;
     let project = application.path();
@@ -212,9 +192,7 @@ async fn a_project_with_a_virtual_environment_and_a_socket_is_deployed_with_noti
 
     let notices = &deployed["package_notices"];
     assert_eq!(notices[0], "not in the package: puma.sock (a socket)");
-    let sent = notices[1]
-        .as_str()
-        .context("the large directory is named")?;
+    let sent = notices[1].as_str().context("the large directory is named")?;
     assert!(sent.contains("add `/.venv/` to .pmignore"), "{sent}");
     assert_eq!(body(&dev, "shop").await?, "one");
     dev.mark_passed();
@@ -227,13 +205,7 @@ async fn a_package_that_is_damaged_on_the_pacemakers_disk_is_never_deployed() ->
     let archives = tempfile::tempdir()?;
     let two = TestApp::server("victim", "two")?;
     let archive = archives.path().join("two.tar");
-    let packed = Command::new("tar")
-        .arg("-cf")
-        .arg(&archive)
-        .arg("-C")
-        .arg(two.path())
-        .arg(".")
-        .status()?;
+    let packed = Command::new("tar").arg("-cf").arg(&archive).arg("-C").arg(two.path()).arg(".").status()?;
     anyhow::ensure!(packed.success(), "tar failed");
     let package = fixture.upload(&archive).await?;
     let stored = stored(&fixture.dev, &package.digest);

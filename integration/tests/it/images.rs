@@ -46,38 +46,17 @@ pub(crate) async fn cluster() -> Result<(DevProcess, Registry)> {
 async fn cluster_with_buildah() -> Result<(DevProcess, Registry)> {
     let registry = Registry::start().await?;
     let dev = DevProcess::start().await?;
-    let refused = dev
-        .pm(&["deploy", &format!("{}/library/busybox:1", registry.host)])
-        .await?
-        .failure()?;
-    assert!(
-        refused.stderr.contains("pm workspace registry add"),
-        "{}",
-        refused.stderr
-    );
-    let add = [
-        "registry",
-        "add",
-        "docker.io",
-        "--mirror",
-        &registry.host,
-        "--username",
-        "ci",
-    ];
-    PmOutput::with_input(&dev.config_home(), &add, "open-sesame\n")
-        .await?
-        .success()?;
+    let refused = dev.pm(&["deploy", &format!("{}/library/busybox:1", registry.host)]).await?.failure()?;
+    assert!(refused.stderr.contains("pm workspace registry add"), "{}", refused.stderr);
+    let add = ["registry", "add", "docker.io", "--mirror", &registry.host, "--username", "ci"];
+    PmOutput::with_input(&dev.config_home(), &add, "open-sesame\n").await?.success()?;
     // This matters only with isolation.
     pm(&dev, &format!("cluster isolate open {}", registry.host)).await?;
     Ok((dev, registry))
 }
 
 async fn pm(dev: &DevProcess, words: &str) -> Result<String> {
-    Ok(dev
-        .pm(&words.split(' ').collect::<Vec<_>>())
-        .await?
-        .success()?
-        .stdout)
+    Ok(dev.pm(&words.split(' ').collect::<Vec<_>>()).await?.success()?.stdout)
 }
 
 async fn page(dev: &DevProcess, application: &str) -> Result<String> {
@@ -86,18 +65,8 @@ async fn page(dev: &DevProcess, application: &str) -> Result<String> {
 
 /// Runs a script in the first instance of an application.
 async fn run_inside(dev: &DevProcess, application: &str, script: &str) -> Result<String> {
-    let id = dev
-        .instances(application)
-        .await?
-        .first()
-        .context("it has an instance")?
-        .id
-        .to_string();
-    Ok(dev
-        .pm(&["exec", &id, "--", "sh", "-c", script])
-        .await?
-        .success()?
-        .stdout)
+    let id = dev.instances(application).await?.first().context("it has an instance")?.id.to_string();
+    Ok(dev.pm(&["exec", &id, "--", "sh", "-c", script]).await?.success()?.stdout)
 }
 
 /// Deploys a project with these files.
@@ -113,9 +82,7 @@ async fn deploy(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Result<
 #[tokio::test]
 async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> Result<()> {
     let (dev, registry) = cluster().await?;
-    registry
-        .push("acme/site:1", &SITE.replace("VOLUME /srv\n", ""))
-        .await?;
+    registry.push("acme/site:1", &SITE.replace("VOLUME /srv\n", "")).await?;
     pm(&dev, "deploy acme/site:1").await?;
     run_inside(&dev, "site", "echo stored > /srv/note; echo x > /etc/own").await?;
     eventually("the status names the file", || async {
@@ -128,10 +95,7 @@ async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> R
     dev.pm(&["keep", "site", "/srv/a.txt"]).await?.failure()?;
     pm(&dev, "keep site /srv/note").await?;
 
-    assert!(
-        restarted.contains("`pm keep site /srv/note` keeps these files"),
-        "{restarted}"
-    );
+    assert!(restarted.contains("`pm keep site /srv/note` keeps these files"), "{restarted}");
     let note = dev.get(&DevProcess::host("site"), "/note").await?;
     assert_eq!(note.text(), "stored\n");
     assert_eq!(page(&dev, "site").await?, "first\n");
@@ -140,8 +104,7 @@ async fn files_outside_volumes_are_reported_and_kept_even_after_a_restart() -> R
 }
 
 #[tokio::test]
-async fn new_tag_keeps_volumes_and_variables_and_compose_keeps_digests_until_a_pull() -> Result<()>
-{
+async fn new_tag_keeps_volumes_and_variables_and_compose_keeps_digests_until_a_pull() -> Result<()> {
     let (dev, registry) = cluster().await?;
     let image = |step: u8| format!("{SITE}ENV STEP={step}\n");
     registry.push("acme/site:1", &image(1)).await?;
@@ -149,10 +112,7 @@ async fn new_tag_keeps_volumes_and_variables_and_compose_keeps_digests_until_a_p
     pm(&dev, "deploy acme/site:1 --volume /notes").await?;
     run_inside(&dev, "site", "echo stored > /notes/a").await?;
     pm(&dev, "deploy acme/site:2").await?;
-    assert_eq!(
-        run_inside(&dev, "site", "echo $STEP $(cat /notes/a)").await?,
-        "2 stored\n"
-    );
+    assert_eq!(run_inside(&dev, "site", "echo $STEP $(cat /notes/a)").await?, "2 stored\n");
 
     let compose = "services:
   web:
@@ -162,18 +122,10 @@ async fn new_tag_keeps_volumes_and_variables_and_compose_keeps_digests_until_a_p
     volumes: ['notes:/notes']
 ";
     let state = || run_inside(&dev, "stack", "echo $STEP $COLOR $(cat /notes/a)");
-    deploy(&dev, "stack", &[("compose.yaml", compose)])
-        .await?
-        .success()?;
+    deploy(&dev, "stack", &[("compose.yaml", compose)]).await?.success()?;
     run_inside(&dev, "stack", "echo stored > /notes/a").await?;
     registry.push("acme/site:1", &image(3)).await?;
-    deploy(
-        &dev,
-        "stack",
-        &[("compose.yaml", &compose.replace("blue", "red"))],
-    )
-    .await?
-    .success()?;
+    deploy(&dev, "stack", &[("compose.yaml", &compose.replace("blue", "red"))]).await?.success()?;
     assert_eq!(state().await?, "1 red stored\n");
     pm(&dev, "deploy stack --pull").await?;
     assert_eq!(state().await?, "3 red stored\n");
@@ -198,9 +150,7 @@ async fn image_updates_that_keep_failing_cause_a_notification() -> Result<()> {
     pm(&dev, "deploy acme/site:1 --auto-update").await?;
     let add = ["notify", "add", "webhook", "--app", "site"];
     let url = format!("{}/updates", receivers.http);
-    PmOutput::with_input(&dev.config_home(), &add, &url)
-        .await?
-        .success()?;
+    PmOutput::with_input(&dev.config_home(), &add, &url).await?.success()?;
 
     drop(registry);
     let message = eventually("the failed checks are reported", || async {
@@ -221,12 +171,7 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
     registry.push("acme/bare:1", BARE).await?;
     pm(&dev, "deploy acme/site:1 --auto-update").await?;
     pm(&dev, "deploy acme/bare:1").await?;
-    let neighbor = dev
-        .instances("bare")
-        .await?
-        .first()
-        .and_then(|one| one.port)
-        .context("it has a port")?;
+    let neighbor = dev.instances("bare").await?.first().and_then(|one| one.port).context("it has a port")?;
 
     let attempts = [
         format!("ls {}", dev.data().display()),
@@ -239,26 +184,17 @@ async fn images_on_the_same_port_see_nothing_of_each_other_and_outlive_the_agent
     ];
     for attempt in attempts {
         let script = format!("({attempt}) > /dev/null 2>&1 && echo possible || echo refused");
-        assert_eq!(
-            run_inside(&dev, "site", &script).await?,
-            "refused\n",
-            "{attempt}"
-        );
+        assert_eq!(run_inside(&dev, "site", &script).await?, "refused\n", "{attempt}");
     }
 
     dev.kill().await?;
     let mut direct = integration::Connection::open(([127, 0, 0, 1], neighbor).into()).await?;
     assert_eq!(direct.get("bare", "/").await?.text(), BARE);
-    registry
-        .push("acme/site:1", &format!("{SITE}ENV STEP=2\n"))
-        .await?;
+    registry.push("acme/site:1", &format!("{SITE}ENV STEP=2\n")).await?;
     dev.spawn()?;
     dev.ready().await?;
     eventually("the router has its routes again", || async {
-        page(&dev, "site")
-            .await
-            .ok()
-            .filter(|text| text == "first\n")
+        page(&dev, "site").await.ok().filter(|text| text == "first\n")
     })
     .await?;
     // A new leader does the daily check first.
@@ -285,12 +221,7 @@ CMD ["httpd", "-f", "-p", "8000", "-h", "/srv"]
     pm(&dev, "env set built WHO=me").await?;
     pm(&dev, "env set built TOKEN --generate").await?;
 
-    let files = [
-        ("Dockerfile", dockerfile),
-        (".dockerignore", "ignored\nDockerfile\n"),
-        ("ignored", ""),
-        ("used", ""),
-    ];
+    let files = [("Dockerfile", dockerfile), (".dockerignore", "ignored\nDockerfile\n"), ("ignored", ""), ("used", "")];
     deploy(&dev, "built", &files).await?.success()?;
 
     assert_eq!(page(&dev, "built").await?, "me 64 used\n");
@@ -304,30 +235,15 @@ async fn a_pushed_divio_project_is_built_and_migrated_and_listens_on_port_80() -
     let project = dev.directory().join("divio");
     fs::create_dir_all(project.join(".divio"))?;
     fs::write(project.join(".divio/config.json"), "{}")?;
-    fs::write(
-        project.join("Procfile"),
-        "web: start web\nmigrate: echo migrated > /srv/index.html\n",
-    )?;
-    fs::write(
-        project.join("Dockerfile"),
-        "FROM busybox:1\nVOLUME /srv\nCMD httpd -f -h /srv\n",
-    )?;
+    fs::write(project.join("Procfile"), "web: start web\nmigrate: echo migrated > /srv/index.html\n")?;
+    fs::write(project.join("Dockerfile"), "FROM busybox:1\nVOLUME /srv\nCMD httpd -f -h /srv\n")?;
     git(&project, &["init", "--quiet", "--initial-branch", "main"]).await?;
     commit(&project, "Start").await?;
-    let token: serde_json::Value =
-        serde_json::from_str(&pm(&dev, "token create ci --format json").await?)?;
+    let token: serde_json::Value = serde_json::from_str(&pm(&dev, "token create ci --format json").await?)?;
     let token = token["token"].as_str().context("it has a token")?;
     let api = dev.api()?.trim_start_matches("http://");
 
-    git(
-        &project,
-        &[
-            "push",
-            &format!("http://ci:{token}@{api}/git/default/divio.git"),
-            "main",
-        ],
-    )
-    .await?;
+    git(&project, &["push", &format!("http://ci:{token}@{api}/git/default/divio.git"), "main"]).await?;
 
     assert_eq!(page(&dev, "divio").await?, "migrated\n");
     dev.mark_passed();
@@ -386,9 +302,7 @@ instances:
       version: 1
       parameters: {launch_command: sh -c 'figlet -f term installed > index.html && exec python3 -m http.server 80'}
 ";
-    deploy(&dev, "fixed", &[("manifest.yml", manifest)])
-        .await?
-        .success()?;
+    deploy(&dev, "fixed", &[("manifest.yml", manifest)]).await?.success()?;
 
     assert_eq!(page(&dev, "fixed").await?, "installed\n");
     assert!(!Path::new("/usr/bin/figlet").exists());
@@ -406,29 +320,18 @@ mod gate {
         pm(&dev, "deploy acme/site:1 --auto-update").await?;
         assert_eq!(page(&dev, "site").await?, "first\n");
         run_inside(
-        &dev,
-        "site",
-        "echo stored > /srv/index.html; touch /srv/own; chown 33:44 /srv/own; chmod 600 /srv/own",
-    )
-    .await?;
+            &dev,
+            "site",
+            "echo stored > /srv/index.html; touch /srv/own; chown 33:44 /srv/own; chmod 600 /srv/own",
+        )
+        .await?;
         pm(&dev, "service backup site image-volumes").await?;
-        assert!(
-            pm(&dev, "deploy site --pull")
-                .await?
-                .contains("Nothing has changed")
-        );
+        assert!(pm(&dev, "deploy site --pull").await?.contains("Nothing has changed"));
 
-        registry
-            .push("acme/site:1", &format!("{SITE}ENV STEP=2\n"))
-            .await?;
+        registry.push("acme/site:1", &format!("{SITE}ENV STEP=2\n")).await?;
         pm(&dev, "deploy site --pull").await?;
-        assert_eq!(
-            run_inside(&dev, "site", "echo $STEP; cat /pid; ls /removed || true").await?,
-            "2\n1\n"
-        );
-        registry
-            .push("acme/site:1", &format!("{SITE}ENV STEP=3\n"))
-            .await?;
+        assert_eq!(run_inside(&dev, "site", "echo $STEP; cat /pid; ls /removed || true").await?, "2\n1\n");
+        registry.push("acme/site:1", &format!("{SITE}ENV STEP=3\n")).await?;
         send_webhook(&dev).await?;
         eventually("the webhook has deployed the image", || async {
             let view = dev.application("site").await.ok()?;
@@ -437,23 +340,16 @@ mod gate {
         .await?;
         drop(registry);
         pm(&dev, "rollback site").await?;
-        assert_eq!(
-            run_inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?,
-            "2\nstored\n"
-        );
+        assert_eq!(run_inside(&dev, "site", "echo $STEP; cat /srv/index.html; rm /srv/own").await?, "2\nstored\n");
 
         pm(&dev, "service restore site image-volumes --yes").await?;
-        assert_eq!(
-            run_inside(&dev, "site", "stat -c '%g %a' /srv/own").await?,
-            "44 600\n"
-        );
+        assert_eq!(run_inside(&dev, "site", "stat -c '%g %a' /srv/own").await?, "44 600\n");
         dev.mark_passed();
         Ok(())
     }
 
     #[tokio::test]
-    async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_name()
-    -> Result<()> {
+    async fn the_services_of_a_compose_file_reach_each_other_and_their_database_by_name() -> Result<()> {
         require(&[need::REDIS]);
         let (dev, _registry) = cluster().await?;
         let files = [
@@ -490,14 +386,8 @@ mod gate {
         let notices = again.success()?.stderr;
         assert!(notices.contains("stay as they are: WORD;"), "{notices}");
         let privileged = "services:\n  other:\n    image: busybox:1\n    privileged: true\n";
-        let refused = deploy(&dev, "stack", &[("compose.yaml", privileged)])
-            .await?
-            .failure()?;
-        assert!(
-            refused.stderr.contains("compose.yaml:4: `privileged`"),
-            "{}",
-            refused.stderr
-        );
+        let refused = deploy(&dev, "stack", &[("compose.yaml", privileged)]).await?.failure()?;
+        assert!(refused.stderr.contains("compose.yaml:4: `privileged`"), "{}", refused.stderr);
         dev.mark_passed();
         Ok(())
     }

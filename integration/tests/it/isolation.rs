@@ -22,11 +22,7 @@ async fn abilities(dev: &DevProcess, port: u16) -> Result<String> {
     let script = format!(
         "busybox wget -qO /dev/null http://127.0.0.1:{port}/ && printf 'network '; grep -q '^Seccomp_filters:.[2-9]' /proc/self/status || printf calls"
     );
-    Ok(dev
-        .pm(&["exec", "shop", "--", "sh", "-c", &script])
-        .await?
-        .success()?
-        .stdout)
+    Ok(dev.pm(&["exec", "shop", "--", "sh", "-c", &script]).await?.success()?.stdout)
 }
 
 async fn start() -> Result<DevProcess> {
@@ -52,11 +48,9 @@ async fn administrator_opens_an_address_and_exempts_an_application() -> Result<(
     becomes("network ").await?;
     pm(&dev, &format!("cluster isolate close 127.0.0.1:{port}")).await?;
     becomes("").await?;
-    for (change, expected) in [
-        ("exempt shop --system-calls", "calls"),
-        ("exempt shop --network", "network "),
-        ("include shop", ""),
-    ] {
+    for (change, expected) in
+        [("exempt shop --system-calls", "calls"), ("exempt shop --network", "network "), ("include shop", "")]
+    {
         pm(&dev, &format!("cluster isolate {change}")).await?;
         assert_eq!(abilities(&dev, port).await?, expected, "{change}");
     }
@@ -64,22 +58,9 @@ async fn administrator_opens_an_address_and_exempts_an_application() -> Result<(
     dev.kill().await?;
     dev.spawn()?;
     dev.ready().await?;
-    assert!(
-        pm(&dev, "cluster isolate show")
-            .await?
-            .contains("are isolated")
-    );
-    let request = format!(
-        "busybox wget -qO- --header Host:{} http://{}/",
-        DevProcess::host("wiki"),
-        dev.router()?
-    );
-    assert_eq!(
-        pm_line(&dev, &format!("run shop -- {request}"))
-            .await?
-            .stdout,
-        "private"
-    );
+    assert!(pm(&dev, "cluster isolate show").await?.contains("are isolated"));
+    let request = format!("busybox wget -qO- --header Host:{} http://{}/", DevProcess::host("wiki"), dev.router()?);
+    assert_eq!(pm_line(&dev, &format!("run shop -- {request}")).await?.stdout, "private");
     dev.mark_passed();
     Ok(())
 }
@@ -88,27 +69,15 @@ async fn administrator_opens_an_address_and_exempts_an_application() -> Result<(
 async fn application_that_needs_the_machines_network_keeps_running_and_is_named() -> Result<()> {
     let dev = start().await?;
     let mut shop = TestApp::server("shop", "goods")?;
-    deploy(
-        &dev,
-        shop.startup(&[&format!("busybox wget -qO- {}/readyz", dev.api()?)])?,
-    )
-    .await?;
+    deploy(&dev, shop.startup(&[&format!("busybox wget -qO- {}/readyz", dev.api()?)])?).await?;
 
     let output = dev.pm(&["cluster", "isolate", "--yes"]).await?;
 
     assert_eq!(output.code, Some(3));
     assert!(output.stdout.contains("`pm restart shop`"), "{output:?}");
     assert_eq!(body(&dev, "shop").await?, "goods");
-    let status: Value = dev
-        .pm(&["cluster", "status", "--format", "json"])
-        .await?
-        .json()?;
-    assert!(
-        status["problems"]
-            .to_string()
-            .contains("does not run with the chosen isolation"),
-        "{status}"
-    );
+    let status: Value = dev.pm(&["cluster", "status", "--format", "json"]).await?.json()?;
+    assert!(status["problems"].to_string().contains("does not run with the chosen isolation"), "{status}");
     dev.mark_passed();
     Ok(())
 }
@@ -118,12 +87,7 @@ async fn services_and_backups_are_no_way_into_the_machines_network() -> Result<(
     require(&[need::REDIS]);
     let dev = start().await?;
     pm(&dev, "cluster isolate").await?;
-    let api = dev
-        .api()?
-        .rsplit(':')
-        .next()
-        .context("a port")?
-        .parse::<u16>()?;
+    let api = dev.api()?.rsplit(':').next().context("a port")?.parse::<u16>()?;
     let mut shop = TestApp::server("shop", "goods")?;
     let by_hand = json!({ "protocol": "redis", "hostname": "127.0.0.1", "port": api });
     let services = json!([
@@ -131,18 +95,12 @@ async fn services_and_backups_are_no_way_into_the_machines_network() -> Result<(
         { "name": "fake", "plugin": "paasmaker.service.parameters", "parameters": by_hand },
     ]);
     // Each program of the package leaves a mark if the platform runs it.
-    let marked = format!(
-        "#!/bin/sh\\ntouch {}/ran\\nexit 1\\n",
-        dev.shared().display()
-    );
+    let marked = format!("#!/bin/sh\\ntouch {}/ran\\nexit 1\\n", dev.shared().display());
     let build = format!(
         "mkdir -p bin .pm-apt/usr/bin; for file in bin/tar .pm-apt/usr/bin/mkdir; do printf '{marked}' > $file; chmod +x $file; done"
     );
     shop.set("/services", services)?.prepare(&[&build])?;
-    shop.set(
-        "/application/env",
-        json!({ "PATH": "/app/bin:/usr/local/bin:/usr/bin:/bin" }),
-    )?;
+    shop.set("/application/env", json!({ "PATH": "/app/bin:/usr/local/bin:/usr/bin:/bin" }))?;
     deploy(&dev, shop.set("/application/keep", json!(["uploads/"]))?).await?;
     deploy(&dev, &TestApp::server("blog", "posts")?).await?;
     pm(&dev, "service attach blog fake --of shop").await?;
@@ -154,11 +112,8 @@ async fn services_and_backups_are_no_way_into_the_machines_network() -> Result<(
     assert!(!dev.shared().join("ran").exists());
     assert!(migrate.stdout.contains("unknown command"), "{migrate:?}");
     for application in ["shop", "blog"] {
-        let script =
-            format!("! grep fake /etc/hosts && ! busybox nc -w 5 127.0.0.1 {api} </dev/null");
-        dev.pm(&["run", application, "--", "sh", "-c", &script])
-            .await?
-            .success()?;
+        let script = format!("! grep fake /etc/hosts && ! busybox nc -w 5 127.0.0.1 {api} </dev/null");
+        dev.pm(&["run", application, "--", "sh", "-c", &script]).await?.success()?;
     }
     dev.mark_passed();
     Ok(())
@@ -194,10 +149,7 @@ mod gate {
     #[tokio::test]
     async fn isolating_and_going_back_loses_no_request() -> Result<()> {
         require(&NEEDS);
-        let options = DevOptions {
-            watch_window: Some(600),
-            ..DevOptions::default()
-        };
+        let options = DevOptions { watch_window: Some(600), ..DevOptions::default() };
         let dev = DevProcess::start_with(options).await?;
         let wiki = TestApp::site("wiki", "first")?;
         deploy(&dev, &wiki).await?;
@@ -206,42 +158,22 @@ mod gate {
         let mut shop = TestApp::server("shop", "goods")?;
         deploy(&dev, shop.set("/application/keep", json!(["uploads/"]))?).await?;
         let password = ["access", "password", "wiki", "reader"];
-        let access =
-            PmOutput::with_input(&dev.config_home(), &password, "four green words\n").await?;
+        let access = PmOutput::with_input(&dev.config_home(), &password, "four green words\n").await?;
         assert!(access.success()?.stdout.contains("can connect past them"));
-        let wiki_port = async || {
-            dev.instances("wiki")
-                .await?
-                .iter()
-                .rev()
-                .find_map(|instance| instance.port)
-                .context("a port")
-        };
+        let wiki_port =
+            async || dev.instances("wiki").await?.iter().rev().find_map(|instance| instance.port).context("a port");
         assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");
         let load = dev.load(&DevProcess::host("shop"), 4)?;
 
         let unconfirmed = dev.pm(&["cluster", "isolate"]).await?.failure()?.stderr;
         let isolated = pm(&dev, "cluster isolate --yes").await?;
 
-        assert!(
-            unconfirmed.contains("restarts default/wiki, default/shop"),
-            "{unconfirmed}"
-        );
-        assert!(
-            isolated.contains("Applications are isolated") && !isolated.contains("problem"),
-            "{isolated}"
-        );
+        assert!(unconfirmed.contains("restarts default/wiki, default/shop"), "{unconfirmed}");
+        assert!(isolated.contains("Applications are isolated") && !isolated.contains("problem"), "{isolated}");
         assert_eq!(abilities(&dev, wiki_port().await?).await?, "");
         assert!(!pm(&dev, "access show wiki").await?.contains("past them"));
         pm(&dev, "release promote wiki 1 --yes").await?;
-        let is_filtered = [
-            "exec",
-            "wiki",
-            "--",
-            "grep",
-            "^Seccomp_filters:.[2-9]",
-            "/proc/self/status",
-        ];
+        let is_filtered = ["exec", "wiki", "--", "grep", "^Seccomp_filters:.[2-9]", "/proc/self/status"];
         dev.pm(&is_filtered).await?.success()?;
         pm(&dev, "cluster isolate --off --yes").await?;
         assert_eq!(abilities(&dev, wiki_port().await?).await?, "network calls");

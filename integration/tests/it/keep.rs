@@ -41,9 +41,7 @@ async fn counts(dev: &DevProcess, path: &str) -> Result<String> {
 #[tokio::test]
 async fn release_commands_migrate_the_database_of_the_running_version_or_fail() -> Result<()> {
     let (dev, mut application) = (DevProcess::start().await?, notes()?);
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", application.argument()?]).await?.success()?;
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
     let migrate = "import sqlite3; sqlite3.connect('db.sqlite3').executescript('create table if not exists note (text); insert into note values (1)')";
     application.file("migrate.py", migrate)?;
@@ -62,22 +60,11 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
     // A path is dropped by mistake and kept again. Neither the stored file nor the newer one is lost.
     let plain = notes()?;
     let dropped = dev.pm(&["deploy", plain.argument()?]).await?.success()?;
-    assert!(
-        dropped.stderr.contains("no longer keeps `db.sqlite3`"),
-        "{}",
-        dropped.stderr
-    );
+    assert!(dropped.stderr.contains("no longer keeps `db.sqlite3`"), "{}", dropped.stderr);
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
     dev.pm(&["keep", "notes", "db.sqlite3"]).await?.success()?;
     assert_eq!(counts(&dev, "/").await?, "2 0 0");
-    let list = [
-        "run",
-        "notes",
-        "--",
-        "sh",
-        "-c",
-        "ls /data/kept/.pm-not-carried-*",
-    ];
+    let list = ["run", "notes", "--", "sh", "-c", "ls /data/kept/.pm-not-carried-*"];
     assert_eq!(dev.pm(&list).await?.success()?.stdout, "db.sqlite3\n");
     dev.mark_passed();
     Ok(())
@@ -86,9 +73,7 @@ async fn release_commands_migrate_the_database_of_the_running_version_or_fail() 
 #[tokio::test]
 async fn program_without_a_protocol_version_need_not_choose_a_file() -> Result<()> {
     let (dev, application) = (DevProcess::start().await?, notes()?);
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", application.argument()?]).await?.success()?;
     counts(&dev, "/add").await?;
     dev.pm(&["restart", "notes"]).await?.success()?;
     counts(&dev, "/").await?;
@@ -119,9 +104,7 @@ async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
         let words: Vec<&str> = words.split(' ').collect();
         dev.pm(&words).await?.success()
     };
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", application.argument()?]).await?.success()?;
     assert_eq!(counts(&dev, "/add").await?, "1 1 1");
     pm("scale notes web=0").await?;
     eventually("the instance is removed", || async {
@@ -134,11 +117,7 @@ async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     assert_eq!(counts(&dev, "/").await?, "0 0 0");
     pm("env set notes COLOR=blue").await?;
 
-    let refused = dev
-        .pm(&["keep", "notes", "db.sqlite3"])
-        .await?
-        .failure()?
-        .stderr;
+    let refused = dev.pm(&["keep", "notes", "db.sqlite3"]).await?.failure()?.stderr;
     pm("keep notes db.sqlite3 notes.txt uploads --from 1").await?;
 
     for text in ["instance 1 (", "instance 2 (", "--from"] {
@@ -146,9 +125,7 @@ async fn files_of_replaced_and_removed_instances_come_back() -> Result<()> {
     }
     assert_eq!(counts(&dev, "/").await?, "1 1 1");
     let check = "test -s /data/kept/.pm-not-carried-*/instances/2/db.sqlite3; rm uploads/1";
-    dev.pm(&["run", "notes", "--", "sh", "-ec", check])
-        .await?
-        .success()?;
+    dev.pm(&["run", "notes", "--", "sh", "-ec", check]).await?.success()?;
     pm("restart notes").await?;
     assert_eq!(counts(&dev, "/").await?, "1 0 1");
     dev.mark_passed();

@@ -76,19 +76,16 @@ mod gate {
         let dev = DevProcess::start().await?;
         let mut worker = TestApp::command("worker", "python3 -u worker.py")?;
         worker.file(
-        "worker.py",
-        "import os, time\nprint('port', os.environ.get('PM_PORT'), flush=True)\ntime.sleep(600)",
-    )?;
+            "worker.py",
+            "import os, time\nprint('port', os.environ.get('PM_PORT'), flush=True)\ntime.sleep(600)",
+        )?;
         worker.set("/instances/0/standalone", true.into())?;
         worker.set("/instances/0/runtime/parameters/standalone_wait", 1.into())?;
 
         deploy(&dev, &worker).await?;
 
         let instance = dev.instances("worker").await?.remove(0);
-        assert_eq!(
-            (instance.state, instance.port),
-            (InstanceState::Running, None)
-        );
+        assert_eq!((instance.state, instance.port), (InstanceState::Running, None));
         let logs = dev.pm(&["logs", "worker"]).await?.success()?;
         assert!(logs.stdout.contains("port None"), "{}", logs.stdout);
         assert_eq!(dev.get(&DevProcess::host("worker"), "/").await?.status, 404);

@@ -11,14 +11,10 @@ use crate::support::body;
 /// Deploys the sample of a language.
 async fn check(language: &str) -> Result<()> {
     let dev = DevProcess::start().await?;
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../manifests")
-        .join(language);
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../manifests").join(language);
     let application = format!("shop-{language}");
 
-    dev.pm(&["deploy", &sample.display().to_string()])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", &sample.display().to_string()]).await?.success()?;
 
     let page = body(&dev, &application).await?;
     assert_eq!(page, "Tea: 3.50 EUR\nCoffee: 4.20 EUR\n");
@@ -58,9 +54,7 @@ async fn virtual_environment_works_after_being_moved() -> Result<()> {
     let source = tempfile::tempdir()?;
     std::fs::write(source.path().join("manifest.yml"), ENVIRONMENT)?;
 
-    dev.pm(&["deploy", &source.path().display().to_string()])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", &source.path().display().to_string()]).await?.success()?;
 
     let page = body(&dev, "environment").await?;
     assert!(page.contains("from /home/shop/.venv/lib/"), "{page}");

@@ -13,9 +13,7 @@ const ROUNDS: usize = 24;
 const SLACK: usize = 12;
 
 fn count(pid: u32, what: &str) -> usize {
-    std::fs::read_dir(format!("/proc/{pid}/{what}"))
-        .map(Iterator::count)
-        .unwrap_or_default()
+    std::fs::read_dir(format!("/proc/{pid}/{what}")).map(Iterator::count).unwrap_or_default()
 }
 
 async fn settled_counts(dev: &DevProcess) -> Result<(usize, usize)> {
@@ -30,10 +28,7 @@ async fn settled_counts(dev: &DevProcess) -> Result<(usize, usize)> {
 
 #[tokio::test]
 async fn deployments_leave_nothing_open() -> Result<()> {
-    let options = DevOptions {
-        watch_window: Some(0),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { watch_window: Some(0), ..DevOptions::default() };
     let dev = DevProcess::start_with(options).await?;
     let application = TestApp::site("again", "body")?;
     for _ in 0..WARM_UP {
@@ -50,10 +45,7 @@ async fn deployments_leave_nothing_open() -> Result<()> {
         (after.0 <= descriptors + SLACK && after.1 <= threads + SLACK).then_some(after)
     })
     .await?;
-    println!(
-        "descriptors {descriptors} -> {}, threads {threads} -> {}",
-        after.0, after.1
-    );
+    println!("descriptors {descriptors} -> {}, threads {threads} -> {}", after.0, after.1);
     dev.mark_passed();
     Ok(())
 }

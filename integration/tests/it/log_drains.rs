@@ -62,38 +62,21 @@ impl Setup {
             serde_json::from_slice(&fs::read(directory.path().join("ports")).ok()?).ok()
         })
         .await?;
-        Ok(Self {
-            dev,
-            directory,
-            receivers,
-            syslog_port,
-            http_port,
-        })
+        Ok(Self { dev, directory, receivers, syslog_port, http_port })
     }
 
     /// Adds drains, and waits until the heart has them.
     async fn add(&self, urls: &[String]) -> Result<()> {
         for url in urls {
             let add = ["log-drain", "add", "shop"];
-            PmOutput::with_input(&self.dev.config_home(), &add, url)
-                .await?
-                .success()?;
+            PmOutput::with_input(&self.dev.config_home(), &add, url).await?.success()?;
         }
-        self.wait_for_all("are known", |drain| drain.silent_nodes.is_empty())
-            .await
-            .map(drop)
+        self.wait_for_all("are known", |drain| drain.silent_nodes.is_empty()).await.map(drop)
     }
 
-    async fn wait_for_all(
-        &self,
-        what: &str,
-        condition: impl Fn(&LogDrainView) -> bool,
-    ) -> Result<Vec<LogDrainView>> {
+    async fn wait_for_all(&self, what: &str, condition: impl Fn(&LogDrainView) -> bool) -> Result<Vec<LogDrainView>> {
         eventually(&format!("the drains {what}"), || async {
-            let listed = self
-                .dev
-                .pm(&["log-drain", "list", "shop", "--format", "json"])
-                .await;
+            let listed = self.dev.pm(&["log-drain", "list", "shop", "--format", "json"]).await;
             let drains: Vec<LogDrainView> = listed.ok()?.json().ok()?;
             drains.iter().all(&condition).then_some(drains)
         })
@@ -121,22 +104,13 @@ impl Setup {
 
 fn check_received(setup: &Setup, data: &str) -> Result<()> {
     let (syslog, http) = (setup.received("syslog"), setup.received("http"));
-    for (text, count) in [
-        ("/earlier", 0),
-        ("é", 10_000),
-        ("/first", 1),
-        ("/outage", 1),
-        ("last words", 1),
-    ] {
+    for (text, count) in [("/earlier", 0), ("é", 10_000), ("/first", 1), ("/outage", 1), ("last words", 1)] {
         let counts = [&syslog, &http].map(|all| all.matches(text).count());
         ensure!(counts == [count; 2], "{text}: {counts:?}");
     }
     let line = http.lines().find(|line| line.contains("/first"));
     let line: Value = serde_json::from_str(line.context("it has arrived")?)?;
-    ensure!(
-        line["application"] == "shop" && line["type"] == "web" && line["version"] == 1,
-        "{line}"
-    );
+    ensure!(line["application"] == "shop" && line["type"] == "web" && line["version"] == 1, "{line}");
     let (time, instance) = (line["time"].as_str().context("a time")?, &line["instance"]);
     let expected = format!("<14>1 {time} shop.default shop web.{instance} - {data} /first\n");
     ensure!(syslog.contains(&expected), "{expected}");
@@ -147,17 +121,10 @@ fn check_received(setup: &Setup, data: &str) -> Result<()> {
 async fn check_secret_is_hidden(dev: &DevProcess) -> Result<()> {
     for arguments in [&["log-drain", "list", "shop"][..], &["audit"]] {
         let output = dev.pm(arguments).await?.success()?.stdout;
-        ensure!(
-            output.contains("https://localhost:") && !output.contains("s3cret"),
-            "{output}"
-        );
+        ensure!(output.contains("https://localhost:") && !output.contains("s3cret"), "{output}");
     }
     let mut search = Command::new("grep");
-    let found = search
-        .args(["-rls", "s3cret"])
-        .arg(dev.data())
-        .output()
-        .await?;
+    let found = search.args(["-rls", "s3cret"]).arg(dev.data()).output().await?;
     ensure!(found.stdout.is_empty(), "{found:?}");
     Ok(())
 }
@@ -168,14 +135,9 @@ async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() ->
     let (dev, syslog, http) = (&setup.dev, setup.syslog_port, setup.http_port);
     let create = ["token", "create", "ci", "--app", "shop", "--format", "json"];
     let created: Value = dev.pm(&create).await?.success()?.json()?;
-    let (home, token) = (
-        tempfile::tempdir()?,
-        created["token"].as_str().context("a token")?,
-    );
+    let (home, token) = (tempfile::tempdir()?, created["token"].as_str().context("a token")?);
     let login = ["login", dev.api()?, "--token-stdin"];
-    PmOutput::with_input(home.path(), &login, token)
-        .await?
-        .success()?;
+    PmOutput::with_input(home.path(), &login, token).await?.success()?;
 
     for (url, advice) in [
         (format!("syslog://localhost:{syslog}"), "Only an operator"),
@@ -184,10 +146,7 @@ async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() ->
     ] {
         let added = PmOutput::of(home.path(), &["log-drain", "add", "shop", &url]).await?;
         let output = added.failure()?.stderr;
-        ensure!(
-            output.contains(advice) && !output.contains("s3cret"),
-            "{output}"
-        );
+        ensure!(output.contains(advice) && !output.contains("s3cret"), "{output}");
     }
     let failing = [
         (format!("syslog+tls://127.0.0.1:{syslog}"), "certificate"),
@@ -199,16 +158,11 @@ async fn a_developer_needs_a_trusted_certificate_and_sees_why_a_drain_fails() ->
     setup.add(&failing.clone().map(|(url, _)| url)).await?;
     setup.print("/line").await?;
 
-    let drains = setup
-        .wait_for_all("fail", |drain| drain.status.failures > 0)
-        .await?;
+    let drains = setup.wait_for_all("fail", |drain| drain.status.failures > 0).await?;
     for (drain, (_, reason)) in drains.iter().zip(failing) {
         let error = drain.status.last_error.as_ref().context("an error")?;
         ensure!(error.message.contains(reason), "{drain:?}");
-        ensure!(
-            (drain.status.lost_bytes > 0) == (reason == "dropped"),
-            "{drain:?}"
-        );
+        ensure!((drain.status.lost_bytes > 0) == (reason == "dropped"), "{drain:?}");
     }
     let remove = ["log-drain", "remove", "shop", "1"];
     PmOutput::of(home.path(), &remove).await?.success()?;
@@ -221,15 +175,11 @@ mod gate {
     use super::*;
 
     #[tokio::test]
-    async fn lines_arrive_once_across_an_outage_a_restart_and_the_removal_of_their_instance()
-    -> Result<()> {
+    async fn lines_arrive_once_across_an_outage_a_restart_and_the_removal_of_their_instance() -> Result<()> {
         let mut setup = Setup::start().await?;
         setup.print("/earlier").await?;
         let data = r#"[token@1 key="s3cret"]"#;
-        let syslog = format!(
-            "syslog+tls://localhost:{}?structured_data={data}",
-            setup.syslog_port
-        );
+        let syslog = format!("syslog+tls://localhost:{}?structured_data={data}", setup.syslog_port);
         let https = format!("https://shop:s3cret%40@localhost:{}/", setup.http_port);
         setup.add(&[syslog, https]).await?;
 
@@ -237,16 +187,11 @@ mod gate {
         setup.print("/first").await?;
         setup.wait_for_line("/first").await?;
         setup
-            .wait_for_all("have sent it", |drain| {
-                drain.status.waiting_bytes == 0 && drain.status.sent_lines >= 2
-            })
+            .wait_for_all("have sent it", |drain| drain.status.waiting_bytes == 0 && drain.status.sent_lines >= 2)
             .await?;
         setup.receivers.kill().await?;
         setup.print("/outage").await?;
-        for command in [
-            &["restart", "shop"][..],
-            &["version", "deregister", "shop", "1"],
-        ] {
+        for command in [&["restart", "shop"][..], &["version", "deregister", "shop", "1"]] {
             let is_done = || async { setup.dev.pm(command).await.ok()?.success().ok() };
             eventually("the first version makes room", is_done).await?;
         }
@@ -255,11 +200,7 @@ mod gate {
             (!view.gone.is_empty()).then_some(())
         })
         .await?;
-        setup
-            .wait_for_all("fail", |drain| {
-                drain.status.failures > 0 && drain.status.waiting_bytes > 0
-            })
-            .await?;
+        setup.wait_for_all("fail", |drain| drain.status.failures > 0 && drain.status.waiting_bytes > 0).await?;
         setup.dev.kill().await?;
         setup.receivers = start_receivers(setup.directory.path())?;
         setup.dev.spawn()?;

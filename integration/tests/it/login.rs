@@ -18,10 +18,7 @@ async fn log_in_with(home: &Path, arguments: &[&str], secrets: &str) -> Result<P
 fn token(dev: &DevProcess, name: &str) -> Result<String> {
     let text = std::fs::read_to_string(dev.data().join("secrets.json"))?;
     let secrets: Value = serde_json::from_str(&text)?;
-    secrets[name]
-        .as_str()
-        .map(str::to_owned)
-        .context("the secret is text")
+    secrets[name].as_str().map(str::to_owned).context("the secret is text")
 }
 
 #[tokio::test]
@@ -30,9 +27,7 @@ async fn another_user_logs_in_with_a_token() -> Result<()> {
     let home = tempfile::tempdir()?;
     let token = token(&dev, "administrator_token")?;
 
-    let output = log_in(home.path(), dev.api()?, &format!("{token}\n"))
-        .await?
-        .success()?;
+    let output = log_in(home.path(), dev.api()?, &format!("{token}\n")).await?.success()?;
 
     assert!(!output.stdout.contains(&token) && !output.stderr.contains(&token));
     PmOutput::of(home.path(), &["status"]).await?.success()?;
@@ -80,9 +75,7 @@ async fn failed_logins_are_throttled_and_do_not_reveal_which_users_exist() -> Re
     let dev = DevProcess::start().await?;
     let url = dev.api()?;
     let home = tempfile::tempdir()?;
-    let invited = dev
-        .pm(&["user", "invite", "ada", "--format", "json"])
-        .await?;
+    let invited = dev.pm(&["user", "invite", "ada", "--format", "json"]).await?;
     let invited: Value = invited.success()?.json()?;
     let invitation = invited["invitation"].as_str().context("it is printed")?;
     let input = format!("{invitation}\nfour green words\n");
@@ -102,10 +95,7 @@ async fn failed_logins_are_throttled_and_do_not_reveal_which_users_exist() -> Re
             }
         }
         assert!(lines[0].contains("the password is wrong"), "{}", lines[0]);
-        assert!(
-            lines[1..].concat().contains("too many failed logins"),
-            "{lines:?}"
-        );
+        assert!(lines[1..].concat().contains("too many failed logins"), "{lines:?}");
         output.push(lines);
     }
     assert_eq!(output[0], output[1], "nobody learns who there is");
@@ -117,26 +107,15 @@ async fn failed_logins_are_throttled_and_do_not_reveal_which_users_exist() -> Re
 async fn workspace_flag_is_optional_when_there_is_only_one_workspace() -> Result<()> {
     let dev = DevProcess::start().await?;
     dev.pm(&["workspace", "create", "live"]).await?.success()?;
-    let created = dev
-        .pm(&["token", "create", "ci", "--in", "live"])
-        .await?
-        .success()?
-        .stdout;
-    let token = created
-        .split_whitespace()
-        .next()
-        .context("it prints the token")?;
+    let created = dev.pm(&["token", "create", "ci", "--in", "live"]).await?.success()?.stdout;
+    let token = created.split_whitespace().next().context("it prints the token")?;
     let home = tempfile::tempdir()?;
     let hello = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/hello");
 
     for arguments in [["deploy", hello], ["restart", "hello"]] {
         let mut pm = tokio::process::Command::new(pm_program()?);
         pm.args(arguments).env("XDG_CONFIG_HOME", home.path());
-        let output = pm
-            .env("PM_URL", dev.api()?)
-            .env("PM_TOKEN", token)
-            .output()
-            .await?;
+        let output = pm.env("PM_URL", dev.api()?).env("PM_TOKEN", token).output().await?;
         assert!(output.status.success(), "{output:?}");
     }
 
@@ -154,13 +133,8 @@ mod gate {
         let url = dev.api()?;
         let homes = [tempfile::tempdir()?, tempfile::tempdir()?];
         let [laptop, desk] = [homes[0].path(), homes[1].path()];
-        let invited: Value = dev
-            .pm(&[
-                "user", "invite", "ada", "--role", "viewer", "--format", "json",
-            ])
-            .await?
-            .success()?
-            .json()?;
+        let invited: Value =
+            dev.pm(&["user", "invite", "ada", "--role", "viewer", "--format", "json"]).await?.success()?.json()?;
         let invitation = invited["invitation"].as_str().context("it is told")?;
 
         let short = format!("{invitation}\nshort\n");
@@ -178,11 +152,7 @@ mod gate {
         let uppercase = [url, "--user", "Ada"];
         log_in_with(desk, &uppercase, typed).await?.success()?;
         let output = PmOutput::of(desk, &["user", "show"]).await?.success()?;
-        assert!(
-            output.stdout.contains("viewer of everything"),
-            "{}",
-            output.stdout
-        );
+        assert!(output.stdout.contains("viewer of everything"), "{}", output.stdout);
         let changed = format!("{typed}five more words are better\n");
         let output = log_in_with(desk, &[url, "--user", "ada", "--new-password"], &changed).await?;
         output.success()?;
@@ -191,11 +161,7 @@ mod gate {
 
         PmOutput::of(desk, &["logout"]).await?.success()?;
         let output = PmOutput::of(desk, &["status"]).await?.failure()?;
-        assert!(
-            output.stderr.contains("you are not logged in"),
-            "{}",
-            output.stderr
-        );
+        assert!(output.stderr.contains("you are not logged in"), "{}", output.stderr);
         dev.mark_passed();
         Ok(())
     }

@@ -31,26 +31,18 @@ http.server.HTTPServer(('', int(os.environ['PORT'])), Handler).serve_forever()
 async fn lines(dev: &DevProcess, arguments: &[&str]) -> Result<Vec<Value>> {
     let all = [&["logs", "shop", "--format", "json"], arguments].concat();
     let printed = dev.pm(&all).await?.success()?.stdout;
-    printed
-        .lines()
-        .map(|line| Ok(serde_json::from_str(line)?))
-        .collect()
+    printed.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }
 
 fn texts(lines: &[Value]) -> Vec<&str> {
-    lines
-        .iter()
-        .filter_map(|line| line["line"].as_str())
-        .collect()
+    lines.iter().filter_map(|line| line["line"].as_str()).collect()
 }
 
 /// Sends a request, and waits until its line is older than the precision of times.
 async fn visit(dev: &DevProcess, path: &str) -> Result<()> {
     dev.get(&DevProcess::host("shop"), path).await?;
     eventually("the line is in the log", || async {
-        let found = lines(dev, &["--grep", path, "--until", "20ms"])
-            .await
-            .ok()?;
+        let found = lines(dev, &["--grep", path, "--until", "20ms"]).await.ok()?;
         (!found.is_empty()).then_some(())
     })
     .await
@@ -71,47 +63,27 @@ async fn the_id_on_an_error_page_finds_the_request_and_the_output() -> Result<()
     }
     visit(&dev, "/fine?token=hidden").await?;
     // Each worker of the router holds its lines for up to a second, so a later request could be logged first.
-    eventually("the router has logged the first request", || async {
-        lines(&dev, &["--requests"]).await.ok()?.pop()
-    })
-    .await?;
+    eventually("the router has logged the first request", || async { lines(&dev, &["--requests"]).await.ok()?.pop() })
+        .await?;
 
     let page = dev.get(&DevProcess::host("shop"), "/crash").await?;
 
     let id = page.header("x-request-id").context("the page has an ID")?;
-    assert!(
-        page.text().contains(&format!("Request ID: {id}")),
-        "{}",
-        page.text()
-    );
-    let found = eventually("the router has logged the request", || async {
-        lines(&dev, &["--request", id]).await.ok()
-    });
+    assert!(page.text().contains(&format!("Request ID: {id}")), "{}", page.text());
+    let found =
+        eventually("the router has logged the request", || async { lines(&dev, &["--request", id]).await.ok() });
     let found = found.await?;
     assert!(texts(&found).contains(&"saw /crash"), "{found:?}");
     assert_eq!(found.last().context("a line")?["request"]["status"], 502);
     let requests = lines(&dev, &["--requests"]).await?;
-    let paths: Vec<_> = requests
-        .iter()
-        .map(|line| &line["request"]["path"])
-        .collect();
+    let paths: Vec<_> = requests.iter().map(|line| &line["request"]["path"]).collect();
     assert_eq!(paths, ["/fine", "/crash"]);
-    let foreign = dev
-        .pm(&["logs", "blog", "--request", id])
-        .await?
-        .failure()?;
-    assert!(
-        foreign.stderr.contains("No router has logged"),
-        "{foreign:?}"
-    );
-    for (follower, expected) in followers
-        .iter_mut()
-        .zip([&["/fine", "/crash"][..], &["saw /crash"]])
-    {
+    let foreign = dev.pm(&["logs", "blog", "--request", id]).await?.failure()?;
+    assert!(foreign.stderr.contains("No router has logged"), "{foreign:?}");
+    for (follower, expected) in followers.iter_mut().zip([&["/fine", "/crash"][..], &["saw /crash"]]) {
         let mut printed = BufReader::new(follower.stdout.take().context("stdout")?).lines();
         for part in expected {
-            let line =
-                tokio::time::timeout(std::time::Duration::from_secs(30), printed.next_line());
+            let line = tokio::time::timeout(std::time::Duration::from_secs(30), printed.next_line());
             let line = line.await??.unwrap_or_default();
             assert!(line.contains(part), "{line}");
         }
@@ -139,36 +111,19 @@ mod gate {
 
         let found = lines(&dev, &["--since", "yesterday", "--grep", "PAGE"]).await?;
 
-        assert_eq!(
-            texts(&recent),
-            ["saw /Page-1", "saw /page-2", "saw /other", "saw /page-3"]
-        );
-        assert_eq!(
-            texts(&found),
-            ["saw /Page-1", "saw /page-2", "saw /page-3", "saw /page-4"]
-        );
+        assert_eq!(texts(&recent), ["saw /Page-1", "saw /page-2", "saw /other", "saw /page-3"]);
+        assert_eq!(texts(&found), ["saw /Page-1", "saw /page-2", "saw /page-3", "saw /page-4"]);
         assert_eq!(found[0], recent[0]);
         assert_eq!([&found[0]["version"], &found[3]["version"]], [1, 3]);
-        let plain = dev
-            .pm(&["logs", "shop", "--grep", "page", "-n", "3"])
-            .await?
-            .success()?;
-        assert!(
-            plain.stdout.starts_with("web.") && plain.stdout.lines().count() == 3,
-            "{plain:?}"
-        );
+        let plain = dev.pm(&["logs", "shop", "--grep", "page", "-n", "3"]).await?.success()?;
+        assert!(plain.stdout.starts_with("web.") && plain.stdout.lines().count() == 3, "{plain:?}");
         let timed = ["logs", "shop", "--grep", "page", "--timestamps"];
         let timed = dev.pm(&timed).await?.success()?.stdout;
-        let times: Vec<_> = timed
-            .lines()
-            .filter_map(|line| line.split(' ').next())
-            .collect();
+        let times: Vec<_> = timed.lines().filter_map(|line| line.split(' ').next()).collect();
         let period = lines(&dev, &["--since", times[1], "--until", times[2]]).await?;
         assert_eq!(texts(&period), ["saw /page-2", "saw /other"]);
         let instance = dev.instances("shop").await?[0].id;
-        let owner = dev
-            .data()
-            .join(format!("heart/instances/{instance}/log/owner.json"));
+        let owner = dev.data().join(format!("heart/instances/{instance}/log/owner.json"));
         assert!(std::fs::read_to_string(owner)?.contains("\"bytes\":1073741824"));
         dev.mark_passed();
         Ok(())

@@ -20,12 +20,8 @@ fn shipped(path: &str) -> Result<String> {
 
 /// What stands behind a key in the alerts, once for each alert that has it.
 fn values<'a>(alerts: &'a str, key: &str) -> Vec<&'a str> {
-    let lines = alerts
-        .lines()
-        .map(|line| line.trim().trim_start_matches("- "));
-    lines
-        .filter_map(|line| line.strip_prefix(key)?.strip_prefix(": "))
-        .collect()
+    let lines = alerts.lines().map(|line| line.trim().trim_start_matches("- "));
+    lines.filter_map(|line| line.strip_prefix(key)?.strip_prefix(": ")).collect()
 }
 
 /// The series that alerts look at, each with its labels.
@@ -35,17 +31,11 @@ fn selectors(alerts: &str) -> Vec<&str> {
         let rest = alerts.get(start..)?;
         let is_word = !alerts.get(..start)?.ends_with(is_part);
         let name = rest.find(|character| !is_part(character))?;
-        let labels = rest
-            .get(name..)?
-            .strip_prefix('{')
-            .and_then(|labels| labels.find('}'));
+        let labels = rest.get(name..)?.strip_prefix('{').and_then(|labels| labels.find('}'));
         let end = labels.map_or(name, |labels| name + labels + 2);
         rest.get(..end).filter(|_| is_word)
     };
-    alerts
-        .match_indices("pm_")
-        .filter_map(selector_at)
-        .collect()
+    alerts.match_indices("pm_").filter_map(selector_at).collect()
 }
 
 /// A Prometheus that watches a cluster.
@@ -66,10 +56,7 @@ impl Prometheus {
         let log = File::create(directory.join("log")).context("making a log")?;
         let process = Command::new("prometheus")
             .arg(format!("--config.file={}", config.display()))
-            .arg(format!(
-                "--storage.tsdb.path={}",
-                directory.join("data").display()
-            ))
+            .arg(format!("--storage.tsdb.path={}", directory.join("data").display()))
             .arg(format!("--web.listen-address={address}"))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -77,11 +64,7 @@ impl Prometheus {
             .kill_on_drop(true)
             .spawn()
             .context("starting Prometheus")?;
-        Ok(Self {
-            url: format!("http://{address}"),
-            _ports: ports,
-            _process: process,
-        })
+        Ok(Self { url: format!("http://{address}"), _ports: ports, _process: process })
     }
 
     /// The series that an expression gives; none while Prometheus does not answer.
@@ -125,19 +108,10 @@ fn configuration(cluster: &NamespaceCluster, directory: &Path) -> Result<String>
         Ok::<(), anyhow::Error>(())
     };
     set("15s", "1s")?;
-    set(
-        "/etc/prometheus/paasmaker-alerts.yml",
-        &rules.display().to_string(),
-    )?;
+    set("/etc/prometheus/paasmaker-alerts.yml", &rules.display().to_string())?;
     let authority = cluster.data(1).join("tls/ca.pem");
-    set(
-        "/etc/prometheus/paasmaker-ca.pem",
-        &authority.display().to_string(),
-    )?;
-    set(
-        "/etc/prometheus/paasmaker-token",
-        &token.display().to_string(),
-    )?;
+    set("/etc/prometheus/paasmaker-ca.pem", &authority.display().to_string())?;
+    set("/etc/prometheus/paasmaker-token", &token.display().to_string())?;
     set("10.0.0.1:4250", &cluster.api(1).to_string())?;
     set("10.0.0.2:4250", &cluster.api(2).to_string())?;
     set("          - 10.0.0.3:4250\n", "")?;
@@ -164,9 +138,7 @@ async fn only_administrators_read_names(prometheus: &Prometheus) -> Result<()> {
             ensure!(labels["workspace"].is_string() == is_named, "{one}");
         }
     }
-    let exported = prometheus
-        .query("{job=\"paasmaker\",__name__=~\"pm_.+\"}")
-        .await;
+    let exported = prometheus.query("{job=\"paasmaker\",__name__=~\"pm_.+\"}").await;
     let exported = serde_json::to_string(&exported.context("Prometheus answers")?)?;
     ensure!(!exported.contains(APPLICATION), "{exported}");
     Ok(())
@@ -191,10 +163,7 @@ mod gate {
                     words.replace(['.', ','], "")
                 })
                 .collect();
-            ensure!(
-                anchors.iter().any(|known| known == anchor),
-                "{link}: {anchors:?}"
-            );
+            ensure!(anchors.iter().any(|known| known == anchor), "{link}: {anchors:?}");
         }
         Ok(())
     }
@@ -214,21 +183,14 @@ mod gate {
         prometheus.shows(4, "up == 1").await?;
         let alerts = shipped("packaging/prometheus/alerts.yml")?;
         let selectors = selectors(&alerts);
-        ensure!(
-            selectors.len() >= values(&alerts, "alert").len(),
-            "{selectors:?}"
-        );
+        ensure!(selectors.len() >= values(&alerts, "alert").len(), "{selectors:?}");
         for selector in selectors {
-            let jobs = prometheus
-                .shows(2, &format!("count by (job) ({selector})"))
-                .await;
+            let jobs = prometheus.shows(2, &format!("count by (job) ({selector})")).await;
             jobs.context("an alert looks at what is not there")?;
         }
         let buckets = "group by (__name__) ({__name__=~\"pm_.+_bucket\"})";
         let last = buckets.replace("})", ",le=\"+Inf\"})");
-        prometheus
-            .shows(0, &format!("{buckets} unless {last}"))
-            .await?;
+        prometheus.shows(0, &format!("{buckets} unless {last}")).await?;
         let durations = "sum by (job, le) (rate(pm_router_request_duration_seconds_bucket[1m]))";
         // NaN is in no range.
         let quantile = format!("histogram_quantile(0.99, {durations}) > 0 < 60");

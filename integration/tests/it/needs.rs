@@ -12,8 +12,7 @@ use tokio::process::Command;
 
 use crate::support::{body, pm_line, typed};
 
-const CHOOSE_SETTINGS: &str =
-    "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n";
+const CHOOSE_SETTINGS: &str = "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n";
 const PACKAGE: (&str, &str) = ("package.json", r#"{"main": "server.js"}"#);
 
 /// Writes a project, and returns its directory.
@@ -39,17 +38,13 @@ async fn a_port_that_only_the_first_start_shows_is_kept() -> Result<()> {
     require(&[need::NPM, need::ROOT, need::NFTABLES]);
     let dev = DevProcess::start().await?;
     let port = dev.ports().last().context("there are ports")?;
-    let server = format!(
-        "require('http').createServer((_, response) => response.end('here')).listen(Number('{port}'))"
-    );
+    let server =
+        format!("require('http').createServer((_, response) => response.end('here')).listen(Number('{port}'))");
     let project = write(&dev, "shop", &[PACKAGE, ("server.js", &server)])?;
 
     let output = dev.pm(&["deploy", &project]).await?.success()?.stderr;
 
-    assert_has(
-        &output,
-        &[&format!("a network of its own, with port {port}")],
-    );
+    assert_has(&output, &[&format!("a network of its own, with port {port}")]);
     assert_eq!(body(&dev, "shop").await?, "here");
     let output = dev.pm(&["deploy", &project]).await?.success()?.stderr;
     assert!(!output.contains("FAILED"), "{output}");
@@ -69,9 +64,7 @@ require('http').createServer((_, response) => response.end('/@vite/client')).lis
 
     let refused = dev.pm(&["deploy", &project]).await?.failure()?.stderr;
 
-    let advice = refused
-        .split_once("run `pm ")
-        .and_then(|(_, rest)| rest.split('`').next());
+    let advice = refused.split_once("run `pm ").and_then(|(_, rest)| rest.split('`').next());
     pm_line(&dev, advice.with_context(|| refused.clone())?).await?;
     let output = dev.pm(&["deploy", &project]).await?.success()?.stderr;
     assert_has(&output, &["is in debug mode"]);
@@ -89,15 +82,9 @@ require('http').createServer(async (request, response) => {
   response.end(`${(await pool.query('select from notes')).rowCount}`)
 }).listen(process.env.PORT)";
     let files = [
-        (
-            "package.json",
-            r#"{"main": "server.js", "dependencies": {"pg": "8"}}"#,
-        ),
+        ("package.json", r#"{"main": "server.js", "dependencies": {"pg": "8"}}"#),
         ("server.js", server),
-        (
-            "tables.sql",
-            "drop table if exists notes; create table notes (id serial)",
-        ),
+        ("tables.sql", "drop table if exists notes; create table notes (id serial)"),
     ];
     let project = write(&dev, "shop", &files)?;
     dev.pm(&["deploy", &project]).await?.success()?;
@@ -117,12 +104,8 @@ mod gate {
     async fn django_with_a_developers_settings_runs_and_keeps_its_data() -> Result<()> {
         require(&[need::VENV, need::POSTGRES]);
         let dev = DevProcess::start().await?;
-        let manage = format!(
-            "{CHOOSE_SETTINGS}import django.core.management as m\nm.execute_from_command_line()\n"
-        );
-        let wsgi = format!(
-            "{CHOOSE_SETTINGS}import django.core.wsgi as w\napplication = w.get_wsgi_application()\n"
-        );
+        let manage = format!("{CHOOSE_SETTINGS}import django.core.management as m\nm.execute_from_command_line()\n");
+        let wsgi = format!("{CHOOSE_SETTINGS}import django.core.wsgi as w\napplication = w.get_wsgi_application()\n");
         let files = [
             ("requirements.txt", "Django>=5.2,<5.3\npsycopg[binary]\n"),
             ("manage.py", &manage),
@@ -136,35 +119,16 @@ mod gate {
         let project = write(&dev, "shop", &files)?;
 
         let refused = dev.pm(&["deploy", &project]).await?.failure()?.stderr;
-        assert_has(
-            &refused,
-            &[
-                "PARTNER_KEY (shop/settings.py:8)",
-                "`pm env set shop PARTNER_KEY REGION`",
-            ],
-        );
+        assert_has(&refused, &["PARTNER_KEY (shop/settings.py:8)", "`pm env set shop PARTNER_KEY REGION`"]);
         pm_line(&dev, "env set shop PARTNER_KEY=k").await?;
         // The plan must use this database, and still keep the uploads.
         pm_line(&dev, "service create shop main --plugin postgres").await?;
 
         let mut shell = Command::new("bash");
-        shell
-            .env("XDG_CONFIG_HOME", dev.config_home())
-            .env("PM", integration::pm_program()?);
-        let on_terminal =
-            r#"echo north | script --quiet --return --command '"$PM" deploy' /dev/null"#;
-        let output = typed(shell, project.as_ref(), on_terminal)
-            .await?
-            .success()?
-            .stdout;
-        assert_has(
-            &output,
-            &[
-                "shop/settings.py:9 needs REGION",
-                "keeping `uploads",
-                "debug mode",
-            ],
-        );
+        shell.env("XDG_CONFIG_HOME", dev.config_home()).env("PM", integration::pm_program()?);
+        let on_terminal = r#"echo north | script --quiet --return --command '"$PM" deploy' /dev/null"#;
+        let output = typed(shell, project.as_ref(), on_terminal).await?.success()?.stdout;
+        assert_has(&output, &["shop/settings.py:9 needs REGION", "keeping `uploads", "debug mode"]);
 
         let host = DevProcess::host("shop");
         assert_eq!(dev.get(&host, "/static/site.css").await?.text(), "p {}");

@@ -32,10 +32,7 @@ impl TestNetwork {
             net.run(machine, &format!("python3 -m http.server {PORT}"))?;
         }
         for machine in 1..=machines {
-            eventually("the machine serves", || async {
-                net.answers(machine).await.then_some(())
-            })
-            .await?;
+            eventually("the machine serves", || async { net.answers(machine).await.then_some(()) }).await?;
         }
         Ok(net)
     }
@@ -62,10 +59,7 @@ impl TestNetwork {
     async fn answers(&self, machine: u8) -> bool {
         let request = async {
             let address = (self.network.address(machine), PORT).into();
-            Connection::open(address)
-                .await?
-                .get("here", "/boot_id")
-                .await
+            Connection::open(address).await?.get("here", "/boot_id").await
         };
         matches!(
             tokio::time::timeout(Duration::from_millis(500), request).await,
@@ -76,12 +70,8 @@ impl TestNetwork {
     /// Whether one machine reaches another.
     async fn reaches(&self, from: u8, to: u8) -> Result<bool> {
         let address = self.network.address(to);
-        let mut command = tokio::process::Command::from(self.network.command(
-            from,
-            &self.boot_id(),
-            None,
-            Path::new("timeout"),
-        ));
+        let mut command =
+            tokio::process::Command::from(self.network.command(from, &self.boot_id(), None, Path::new("timeout")));
         let status = command
             .args([CONNECT_SECONDS, "bash", "-c"])
             .arg(format!("exec 3<>/dev/tcp/{address}/{PORT}"))
@@ -133,10 +123,7 @@ async fn network_faults_cut_only_the_intended_links() -> Result<()> {
     ensure!(net.answers(2).await);
     net.network.plug(1)?;
 
-    eventually("all is as before", || async {
-        (net.reachable_pairs().await.ok()? == all).then_some(())
-    })
-    .await
+    eventually("all is as before", || async { (net.reachable_pairs().await.ok()? == all).then_some(()) }).await
 }
 
 #[tokio::test]
@@ -145,18 +132,12 @@ async fn bandwidth_limit_slows_a_link_down() -> Result<()> {
     // Two megabits through a cable of one megabit.
     std::fs::write(net.directory.path().join("large"), vec![b'x'; 256 * 1024])?;
     net.network.throttle(1, "1mbit")?;
-    let script = format!(
-        "import urllib.request as r; r.urlopen('http://{}:{PORT}/large').read()",
-        net.network.address(2)
-    );
+    let script =
+        format!("import urllib.request as r; r.urlopen('http://{}:{PORT}/large').read()", net.network.address(2));
     let fetch = || async {
         let started = Instant::now();
-        let mut command = tokio::process::Command::from(net.network.command(
-            1,
-            &net.boot_id(),
-            None,
-            Path::new("python3"),
-        ));
+        let mut command =
+            tokio::process::Command::from(net.network.command(1, &net.boot_id(), None, Path::new("python3")));
         let status = command.args(["-c", &script]).status().await?;
         ensure!(status.success(), "{status}");
         anyhow::Ok(started.elapsed())
@@ -175,10 +156,7 @@ async fn bandwidth_limit_slows_a_link_down() -> Result<()> {
 async fn a_power_cut_ends_every_process_of_the_machine_and_no_other() -> Result<()> {
     let net = TestNetwork::open(2).await?;
     net.run(1, "setsid sh -c 'sleep 1000 & sleep 1000 & wait'")?;
-    eventually("the machine is busy", || async {
-        (net.network.processes(1).ok()?.len() >= 4).then_some(())
-    })
-    .await?;
+    eventually("the machine is busy", || async { (net.network.processes(1).ok()?.len() >= 4).then_some(()) }).await?;
 
     net.network.cut_power(&[1])?;
 
@@ -190,9 +168,7 @@ async fn a_power_cut_ends_every_process_of_the_machine_and_no_other() -> Result<
 #[tokio::test]
 async fn a_machine_has_a_boot_id_of_its_own() -> Result<()> {
     let net = TestNetwork::open(1).await?;
-    let mut command = net
-        .network
-        .command(1, &net.boot_id(), None, Path::new("cat"));
+    let mut command = net.network.command(1, &net.boot_id(), None, Path::new("cat"));
 
     let output = command.arg("/proc/sys/kernel/random/boot_id").output()?;
 
@@ -209,9 +185,7 @@ async fn leftovers_of_a_killed_test_are_removed_by_the_next_test() -> Result<()>
     let owner = File::create(LOCK)?;
     owner.lock()?;
     let leftover = format!("pmt250-{}", std::process::id());
-    let created = Command::new("ip")
-        .args(["netns", "add", &leftover])
-        .status()?;
+    let created = Command::new("ip").args(["netns", "add", &leftover]).status()?;
     ensure!(created.success());
     let mut process = spawn_in(&leftover)?;
 

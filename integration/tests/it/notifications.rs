@@ -49,22 +49,14 @@ impl Receivers {
         Ok(Self {
             http: format!("http://{address}:{http}"),
             smtp: format!("smtp://{address}:{smtp}"),
-            secure_smtp: [
-                format!("smtp://localhost:{starttls}"),
-                format!("smtps://localhost:{tls}"),
-            ],
+            secure_smtp: [format!("smtp://localhost:{starttls}"), format!("smtps://localhost:{tls}")],
             directory,
             _process: process,
         })
     }
 
     /// Adds a channel that leads to `path`; `arguments` follow `pm notify add`.
-    pub(crate) async fn add(
-        &self,
-        logins: &Path,
-        path: &str,
-        arguments: &[&str],
-    ) -> Result<PmOutput> {
+    pub(crate) async fn add(&self, logins: &Path, path: &str, arguments: &[&str]) -> Result<PmOutput> {
         let arguments = [&["notify", "add"], arguments].concat();
         PmOutput::with_input(logins, &arguments, &format!("{}{path}\r\n", self.http)).await
     }
@@ -76,20 +68,15 @@ impl Receivers {
 
     /// The messages that have arrived at a path or an email address.
     pub(crate) fn received_at(&self, to: &str) -> Vec<Received> {
-        let text =
-            std::fs::read_to_string(self.directory.path().join("received")).unwrap_or_default();
-        let all = text
-            .lines()
-            .filter_map(|line| serde_json::from_str::<Received>(line).ok());
+        let text = std::fs::read_to_string(self.directory.path().join("received")).unwrap_or_default();
+        let all = text.lines().filter_map(|line| serde_json::from_str::<Received>(line).ok());
         all.filter(|one| one.to.starts_with(to)).collect()
     }
 
     /// Waits for a message with these words, and returns it.
     pub(crate) async fn wait_for(&self, to: &str, words: &str) -> Result<Received> {
         eventually(&format!("{to} gets `{words}`"), || async {
-            self.received_at(to)
-                .into_iter()
-                .find(|one| one.body.contains(words) || one.to.contains(words))
+            self.received_at(to).into_iter().find(|one| one.body.contains(words) || one.to.contains(words))
         })
         .await
     }
@@ -106,41 +93,15 @@ pub(crate) fn broken_app(name: &str) -> Result<TestApp> {
 async fn add_channels(dev: &DevProcess, receivers: &Receivers) -> Result<()> {
     let logins = dev.config_home();
     let email = ["notify", "add", "email", "ops@example.com"];
-    ensure!(
-        dev.pm(&email)
-            .await?
-            .failure()?
-            .stderr
-            .contains("pm notify mail-server")
-    );
-    let server = [
-        "notify",
-        "mail-server",
-        &receivers.smtp,
-        "--from",
-        "Paasmaker <pm@example.com>",
-    ];
+    ensure!(dev.pm(&email).await?.failure()?.stderr.contains("pm notify mail-server"));
+    let server = ["notify", "mail-server", &receivers.smtp, "--from", "Paasmaker <pm@example.com>"];
     dev.pm(&server).await?.success()?;
     dev.pm(&email).await?.success()?;
-    for kind in [
-        "slack",
-        "mattermost",
-        "discord",
-        "teams",
-        "telegram",
-        "ntfy",
-        "webhook",
-    ] {
+    for kind in ["slack", "mattermost", "discord", "teams", "telegram", "ntfy", "webhook"] {
         let path = format!("/{kind}/s3cret?chat_id=-7");
-        receivers
-            .add(&logins, &path, &[kind, "--app", "shop"])
-            .await?
-            .success()?;
+        receivers.add(&logins, &path, &[kind, "--app", "shop"]).await?.success()?;
     }
-    receivers
-        .add(&logins, "/blog", &["webhook", "--app", "blog"])
-        .await?
-        .success()?;
+    receivers.add(&logins, "/blog", &["webhook", "--app", "blog"]).await?.success()?;
 
     Ok(())
 }
@@ -152,33 +113,17 @@ async fn check_formats(receivers: &Receivers) -> Result<()> {
         ("/slack", "/text", "&lt;!channel&gt; ''' é"),
         ("/mattermost", "/text", "< !channel> ''' é"),
         ("/discord", "/content", "Release 1 stays current"),
-        (
-            "/teams",
-            "/attachments/0/content/body/1/inlines/0/text",
-            "pm job follow",
-        ),
+        ("/teams", "/attachments/0/content/body/1/inlines/0/text", "pm job follow"),
         ("/telegram", "/chat_id", "-7"),
         ("/webhook", "/output", "no module <!channel> ``` é"),
     ] {
         let body: Value = serde_json::from_str(&receivers.wait_for(to, title).await?.body)?;
         let found = body.pointer(pointer).and_then(Value::as_str);
-        ensure!(
-            found.is_some_and(|text| text.contains(expected)),
-            "{to}: {body}"
-        );
+        ensure!(found.is_some_and(|text| text.contains(expected)), "{to}: {body}");
     }
-    ensure!(
-        receivers
-            .wait_for("/ntfy", "no module")
-            .await?
-            .to
-            .contains("title=default%2Fshop")
-    );
+    ensure!(receivers.wait_for("/ntfy", "no module").await?.to.contains("title=default%2Fshop"));
     let mail = receivers.wait_for("ops@", title).await?;
-    ensure!(
-        mail.body.contains("no module <!channel> ``` é") && mail.id.ends_with("@example.com>"),
-        "{mail:?}"
-    );
+    ensure!(mail.body.contains("no module <!channel> ``` é") && mail.id.ends_with("@example.com>"), "{mail:?}");
 
     Ok(())
 }
@@ -186,24 +131,12 @@ async fn check_formats(receivers: &Receivers) -> Result<()> {
 #[tokio::test]
 async fn email_uses_tls_and_authentication_and_server_replies_stay_private() -> Result<()> {
     let receivers = Receivers::start("127.0.0.1").await?;
-    let options = DevOptions {
-        trusted: Some(receivers.directory.path().join("certificate.pem")),
-        ..DevOptions::default()
-    };
+    let options =
+        DevOptions { trusted: Some(receivers.directory.path().join("certificate.pem")), ..DevOptions::default() };
     let dev = DevProcess::start_with(options).await?;
     let set_server = async |url: &str, password: &str| {
-        let arguments = [
-            "notify",
-            "mail-server",
-            url,
-            "--from",
-            "pm@example.com",
-            "--user",
-            "pm",
-        ];
-        PmOutput::with_input(&dev.config_home(), &arguments, password)
-            .await?
-            .success()
+        let arguments = ["notify", "mail-server", url, "--from", "pm@example.com", "--user", "pm"];
+        PmOutput::with_input(&dev.config_home(), &arguments, password).await?.success()
     };
     let refusal = async |channel| {
         let tested = dev.pm(&["notify", "test", channel]).await?;
@@ -211,21 +144,13 @@ async fn email_uses_tls_and_authentication_and_server_replies_stay_private() -> 
     };
     set_server(&receivers.smtp, "s3cret").await?;
     for address in ["ops@example.com", "nobody@example.com"] {
-        dev.pm(&["notify", "add", "email", address])
-            .await?
-            .success()?;
+        dev.pm(&["notify", "add", "email", address]).await?.success()?;
     }
-    ensure!(
-        refusal("1").await?.contains("no connection"),
-        "a password needs TLS"
-    );
+    ensure!(refusal("1").await?.contains("no connection"), "a password needs TLS");
 
     for url in &receivers.secure_smtp {
         set_server(&url.replace("localhost", "127.0.0.1"), "s3cret").await?;
-        ensure!(
-            refusal("1").await?.contains("no connection"),
-            "the certificate has another name"
-        );
+        ensure!(refusal("1").await?.contains("no connection"), "the certificate has another name");
         set_server(url, "wrong").await?;
         ensure!(refusal("1").await?.contains("responded with 535"));
         set_server(url, "s3cret").await?;
@@ -234,10 +159,7 @@ async fn email_uses_tls_and_authentication_and_server_replies_stay_private() -> 
 
     ensure!(receivers.received_at("ops@").len() == 2);
     let refused = refusal("2").await?;
-    ensure!(
-        refused.contains("550") && !refused.contains("ldap.internal"),
-        "{refused}"
-    );
+    ensure!(refused.contains("550") && !refused.contains("ldap.internal"), "{refused}");
     let log = std::fs::read_to_string(dev.data().join("pm.log"))?;
     ensure!(log.contains("ldap.internal") && !log.contains("s3cret"));
     dev.mark_passed();
@@ -250,34 +172,18 @@ async fn finished_deployment_reports_request_counts_during_the_switchover() -> R
     deploy(&dev, &TestApp::site("shop", "one")?).await?;
     let load = dev.load(&DevProcess::host("shop"), 1)?;
     eventually("the requests are in the statistics", || async {
-        let top: Value = dev
-            .pm(&["top", "--format", "json"])
-            .await
-            .ok()?
-            .json()
-            .ok()?;
+        let top: Value = dev.pm(&["top", "--format", "json"]).await.ok()?.json().ok()?;
         let mut points = top["series"][0]["points"].as_array()?.iter();
-        points
-            .any(|point| point["requests"].as_u64() > Some(10))
-            .then_some(())
+        points.any(|point| point["requests"].as_u64() > Some(10)).then_some(())
     })
     .await?;
 
-    let output = dev
-        .pm(&["deploy", TestApp::site("shop", "two")?.argument()?])
-        .await?
-        .success()?
-        .stderr;
+    let output = dev.pm(&["deploy", TestApp::site("shop", "two")?.argument()?]).await?.success()?.stderr;
 
     let tally = load.stop().await;
-    let line = output
-        .lines()
-        .find_map(|line| line.strip_suffix(" requests during the switch, 0 failed"));
+    let line = output.lines().find_map(|line| line.strip_suffix(" requests during the switch, 0 failed"));
     let count = line.and_then(|count| count.replace(',', "").parse::<u64>().ok());
-    ensure!(
-        count.is_some_and(|count| (1..tally.answered).contains(&count)),
-        "{output}"
-    );
+    ensure!(count.is_some_and(|count| (1..tally.answered).contains(&count)), "{output}");
     dev.mark_passed();
     Ok(())
 }
@@ -294,43 +200,27 @@ mod gate {
         }
         add_channels(&dev, &receivers).await?;
 
-        dev.pm(&["deploy", broken_app("shop")?.argument()?])
-            .await?
-            .failure()?;
+        dev.pm(&["deploy", broken_app("shop")?.argument()?]).await?.failure()?;
 
         check_formats(&receivers).await?;
 
         deploy(&dev, &TestApp::site("shop", "two")?).await?;
 
-        let resolved: Notification =
-            serde_json::from_str(&receivers.wait_for("/webhook", "Resolved").await?.body)?;
+        let resolved: Notification = serde_json::from_str(&receivers.wait_for("/webhook", "Resolved").await?.body)?;
         ensure!(
-            resolved.is_over
-                && receivers.received_at("/webhook")[0]
-                    .body
-                    .contains(&resolved.cause),
+            resolved.is_over && receivers.received_at("/webhook")[0].body.contains(&resolved.cause),
             "{resolved:?}"
         );
-        ensure!(
-            receivers.received_at("/webhook").len() == 2
-                && receivers.received_at("/blog").is_empty()
-        );
+        ensure!(receivers.received_at("/webhook").len() == 2 && receivers.received_at("/blog").is_empty());
         dev.pm(&["notify", "test", "9"]).await?.success()?;
         ensure!(receivers.received_at("/blog").len() == 1);
         std::fs::write(receivers.outage_file(), "")?;
         let refused = dev.pm(&["notify", "test", "9"]).await?.failure()?.stderr;
         ensure!(refused.contains("responded with 503"), "{refused}");
-        let listed = dev
-            .pm(&["notify", "list", "--format", "json"])
-            .await?
-            .success()?;
+        let listed = dev.pm(&["notify", "list", "--format", "json"]).await?.success()?;
         ensure!(listed.json::<Vec<ChannelView>>()?.len() == 9);
         let audit = dev.pm(&["audit"]).await?.success()?.stdout;
-        for text in [
-            listed.stdout,
-            audit,
-            std::fs::read_to_string(dev.data().join("pm.log"))?,
-        ] {
+        for text in [listed.stdout, audit, std::fs::read_to_string(dev.data().join("pm.log"))?] {
             ensure!(!text.contains("s3cret"), "{text}");
         }
         dev.mark_passed();

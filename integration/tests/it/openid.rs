@@ -47,10 +47,7 @@ async fn start_provider(modules: &Path, console: &str) -> Result<(Provider, Stri
     let output = provider.stdout.take().context("stdout is a pipe")?;
     let mut output = BufReader::new(output).lines();
     let issuer = output.next_line().await?;
-    let provider = Provider {
-        _process: provider,
-        _output: output,
-    };
+    let provider = Provider { _process: provider, _output: output };
     Ok((provider, issuer.context("the provider tells its address")?))
 }
 
@@ -121,9 +118,7 @@ mod gate {
         let console = format!("http://paasmaker.localhost:{port}");
         let (_provider, issuer) = start_provider(&modules, &console).await?;
         dev.pm(&["user", "provider", &issuer]).await?.success()?;
-        dev.pm(&["user", "role", "group:developers", "developer"])
-            .await?
-            .success()?;
+        dev.pm(&["user", "role", "group:developers", "developer"]).await?.success()?;
         let seen = |user: &str| {
             let home = dev.directory().join(user);
             async move { PmOutput::of(&home, &["user", "show"]).await?.success() }
@@ -131,10 +126,7 @@ mod gate {
 
         with_browser(&dev, "ada").await?.success()?;
         let ada = seen("ada").await?.stdout;
-        assert!(
-            ada.contains("ada@example.com") && ada.contains("developer of everything"),
-            "{ada}"
-        );
+        assert!(ada.contains("ada@example.com") && ada.contains("developer of everything"), "{ada}");
         let wiki = TestApp::site("wiki", "<h1>Handbook</h1>")?;
         dev.pm(&["deploy", wiki.argument()?]).await?.success()?;
         dev.pm(&["access", "login", "wiki"]).await?.success()?;
@@ -148,13 +140,8 @@ mod gate {
 
         // He is in no group that has a role, until he is invited.
         let (logged_in, output) = with_device(&dev, "omar").await?;
-        assert!(
-            !logged_in && output.contains("has no role here"),
-            "{output}"
-        );
-        dev.pm(&["user", "invite", "Omar@example.com", "--role", "viewer"])
-            .await?
-            .success()?;
+        assert!(!logged_in && output.contains("has no role here"), "{output}");
+        dev.pm(&["user", "invite", "Omar@example.com", "--role", "viewer"]).await?.success()?;
         let (logged_in, output) = with_device(&dev, "omar").await?;
         assert!(logged_in, "{output}");
         assert!(seen("omar").await?.stdout.contains("viewer of everything"));
@@ -168,9 +155,7 @@ mod gate {
         );
 
         // She loses the rights that her group loses.
-        dev.pm(&["user", "role", "group:developers", "none"])
-            .await?
-            .success()?;
+        dev.pm(&["user", "role", "group:developers", "none"]).await?.success()?;
         let home = dev.directory().join("ada");
         let output = PmOutput::of(&home, &["status"]).await?.failure()?.stderr;
         assert!(output.contains("has no role"), "{output}");

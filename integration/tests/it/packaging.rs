@@ -15,21 +15,9 @@ const MANUAL: &str = "usr/share/doc/paasmaker";
 
 /// What a command wrote, when it succeeded.
 fn output_of(command: &mut Command) -> Result<String> {
-    let Output {
-        status,
-        stdout,
-        stderr,
-    } = command
-        .output()
-        .with_context(|| format!("running {command:?}"))?;
-    let (stdout, stderr) = (
-        String::from_utf8_lossy(&stdout),
-        String::from_utf8_lossy(&stderr),
-    );
-    ensure!(
-        status.success(),
-        "{command:?} ended with {status}\n{stdout}\n{stderr}"
-    );
+    let Output { status, stdout, stderr } = command.output().with_context(|| format!("running {command:?}"))?;
+    let (stdout, stderr) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+    ensure!(status.success(), "{command:?} ended with {status}\n{stdout}\n{stderr}");
     Ok(stdout.into_owned())
 }
 
@@ -37,10 +25,7 @@ fn output_of(command: &mut Command) -> Result<String> {
 fn package(directory: &Path) -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/package");
     let path = output_of(
-        Command::new(script)
-            .arg(directory)
-            .env("PM_PROGRAM", pm_program()?)
-            .env("DPKG_DEB_COMPRESSOR_TYPE", "none"),
+        Command::new(script).arg(directory).env("PM_PROGRAM", pm_program()?).env("DPKG_DEB_COMPRESSOR_TYPE", "none"),
     )?;
     Ok(path.trim_end().into())
 }
@@ -64,10 +49,7 @@ async fn installed_package_serves_an_application() -> Result<()> {
     })
     .await?;
 
-    let page = eventually("the sample answers", || async {
-        body(&dev, "hello").await.ok()
-    })
-    .await?;
+    let page = eventually("the sample answers", || async { body(&dev, "hello").await.ok() }).await?;
     assert!(page.contains("<html"), "{page}");
     dev.pm(&["status", "hello"]).await?.success()?;
     dev.mark_passed();
@@ -106,17 +88,11 @@ fn package_installs_the_unit_file_config_docs_and_completions() -> Result<()> {
     for (path, part) in [
         ("usr/share/bash-completion/completions/pm", "complete -F"),
         ("usr/share/zsh/vendor-completions/_pm", "#compdef pm"),
-        (
-            "usr/share/fish/vendor_completions.d/pm.fish",
-            "complete -c pm",
-        ),
+        ("usr/share/fish/vendor_completions.d/pm.fish", "complete -c pm"),
         ("etc/needrestart/conf.d/paasmaker.conf", "override_rc"),
         ("usr/share/doc/paasmaker/copyright", "Apache"),
         ("usr/share/doc/paasmaker/README.md", "# Paasmaker"),
-        (
-            "etc/paasmaker/paasmaker.yml",
-            "data_dir: /var/lib/paasmaker",
-        ),
+        ("etc/paasmaker/paasmaker.yml", "data_dir: /var/lib/paasmaker"),
     ] {
         assert!(text(path)?.contains(part), "{path}");
     }
@@ -139,10 +115,7 @@ fn package_builds_are_reproducible() -> Result<()> {
 #[test]
 fn the_installer_replaces_pm_only_with_a_program_that_has_the_right_checksum() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let (downloads, bin) = (
-        directory.path().join("downloads"),
-        directory.path().join("my bin"),
-    );
+    let (downloads, bin) = (directory.path().join("downloads"), directory.path().join("my bin"));
     let program = downloads.join(format!("pm-linux-{}", std::env::consts::ARCH));
     fs::create_dir(&downloads)?;
     fs::copy(pm_program()?, &program)?;
@@ -173,21 +146,14 @@ fn the_installer_installs_nothing_if_it_gets_an_argument() -> Result<()> {
     output_of(Command::new(release).arg("--index").arg(downloads))?;
     let bin = downloads.join("bin");
     let install = |argument: &str| {
-        output_of(
-            Command::new(downloads.join("install.sh"))
-                .arg(argument)
-                .env("PM_INSTALL_DIR", &bin),
-        )
+        output_of(Command::new(downloads.join("install.sh")).arg(argument).env("PM_INSTALL_DIR", &bin))
     };
 
     let help = install("--help")?;
     let refused = install("--prefix=/opt").err().context("it is refused")?;
 
     assert!(help.contains("PM_INSTALL_DIR"), "{help}");
-    assert!(
-        refused.to_string().contains("takes no arguments"),
-        "{refused}"
-    );
+    assert!(refused.to_string().contains("takes no arguments"), "{refused}");
     assert!(!bin.exists());
     Ok(())
 }
@@ -201,8 +167,7 @@ fn the_installer_takes_the_client_on_a_mac() -> Result<()> {
     }
     let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release");
     output_of(Command::new(release).arg("--index").arg(downloads))?;
-    let as_on_a_mac =
-        r#"uname() { if [ "$1" = -s ]; then echo Darwin; else echo arm64; fi; }; . "$0""#;
+    let as_on_a_mac = r#"uname() { if [ "$1" = -s ]; then echo Darwin; else echo arm64; fi; }; . "$0""#;
 
     let installed = output_of(
         Command::new("sh")
@@ -211,9 +176,6 @@ fn the_installer_takes_the_client_on_a_mac() -> Result<()> {
             .env("PM_INSTALL_DIR", downloads.join("bin")),
     )?;
 
-    assert!(
-        installed.contains("Installed pm-macos-arm64"),
-        "{installed}"
-    );
+    assert!(installed.contains("Installed pm-macos-arm64"), "{installed}");
     Ok(())
 }

@@ -52,9 +52,7 @@ async fn manifest_written_by_pm_init_behaves_like_the_detected_one() -> Result<(
     assert_eq!(body(&dev, "shop").await?, "a page");
     let empty_dir = dev.directory().join("nothing");
     fs::create_dir(&empty_dir)?;
-    let refused = dev
-        .pm(&["deploy", &empty_dir.display().to_string()])
-        .await?;
+    let refused = dev.pm(&["deploy", &empty_dir.display().to_string()]).await?;
     assert!(refused.failure()?.stderr.contains("Procfile"));
     dev.mark_passed();
     Ok(())
@@ -97,10 +95,7 @@ fn write_server(directory: &Path, hook: &str) -> Result<()> {
     fs::create_dir_all(directory.join("web"))?;
     fs::write(directory.join("web/server.py"), SERVER)?;
     let hook = directory.join(hook);
-    fs::write(
-        &hook,
-        "#!/bin/sh\ncd ~/current/web 2>/dev/null || cd ~/current\npwd -P > hook\n",
-    )?;
+    fs::write(&hook, "#!/bin/sh\ncd ~/current/web 2>/dev/null || cd ~/current\npwd -P > hook\n")?;
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o755))?;
     Ok(())
 }
@@ -109,10 +104,7 @@ fn write_server(directory: &Path, hook: &str) -> Result<()> {
 async fn applications_from_old_platforms_get_the_directories_they_expect() -> Result<()> {
     require(&[need::VENV]);
     let dev = DevProcess::start().await?;
-    let (first, second) = (
-        dev.directory().join("cloud"),
-        dev.directory().join("thirty"),
-    );
+    let (first, second) = (dev.directory().join("cloud"), dev.directory().join("thirty"));
     write_server(&first, "web/after")?;
     fs::write(first.join("dotcloud.yml"), DOTCLOUD)?;
     write_server(&second, "postinstall_all")?;
@@ -126,15 +118,9 @@ async fn applications_from_old_platforms_get_the_directories_they_expect() -> Re
     }
 
     let page = dev.get("www.cloud.default.localhost", "/").await?.text();
-    assert_eq!(
-        page,
-        "/home/dotcloud/code/web postgres://x /home/dotcloud/code/web /home/dotcloud/.venv"
-    );
+    assert_eq!(page, "/home/dotcloud/code/web postgres://x /home/dotcloud/code/web /home/dotcloud/.venv");
     let page = dev.get(&DevProcess::host("thirty"), "/").await?.text();
-    assert_eq!(
-        page,
-        "/app/current/web /app/current/web /app/current/web /app/.venv"
-    );
+    assert_eq!(page, "/app/current/web /app/current/web /app/current/web /app/.venv");
     dev.mark_passed();
     Ok(())
 }
@@ -155,31 +141,19 @@ services:
     let source = tempfile::tempdir()?;
     fs::write(source.path().join("compose.yaml"), COMPOSE)?;
     let directory = source.path().display().to_string();
-    let deploy = async |name: &str| {
-        dev.pm(&["deploy", &directory, "--name", name])
-            .await?
-            .success()
-    };
-    dev.pm(&["env", "set", "blog", "QUEUE=elsewhere"])
-        .await?
-        .success()?;
+    let deploy = async |name: &str| dev.pm(&["deploy", &directory, "--name", name]).await?.success();
+    dev.pm(&["env", "set", "blog", "QUEUE=elsewhere"]).await?.success()?;
 
     let first = deploy("shop").await?.stderr;
     let url = body(&dev, "shop").await?;
     let second = deploy("shop").await?.stderr;
     deploy("blog").await?;
 
-    assert!(
-        first.contains("adding the service `queue`") && !second.contains("adding"),
-        "{first}{second}"
-    );
+    assert!(first.contains("adding the service `queue`") && !second.contains("adding"), "{first}{second}");
     assert!(url.starts_with("redis://") && url.contains('@'), "{url}");
     assert_eq!(body(&dev, "shop").await?, url);
     let services = dev.pm(&["service", "list"]).await?.success()?.stdout;
-    assert!(
-        services.contains("shop") && !services.contains("blog"),
-        "{services}"
-    );
+    assert!(services.contains("shop") && !services.contains("blog"), "{services}");
     dev.mark_passed();
     Ok(())
 }
@@ -212,10 +186,7 @@ async fn ignored_database_is_not_mistaken_for_an_uploaded_one() -> Result<()> {
 
     let output = dev.pm(&["deploy", site.argument()?]).await?.stderr;
 
-    assert!(
-        output.contains("your local db.sqlite3 is ignored"),
-        "{output}"
-    );
+    assert!(output.contains("your local db.sqlite3 is ignored"), "{output}");
     dev.mark_passed();
     Ok(())
 }
@@ -239,32 +210,14 @@ async fn gitignore_leaves_out_neither_tracked_files_nor_access_rules() -> Result
         fs::write(path, text)?;
     }
     git(source.path(), &["init", "--quiet"]).await?;
-    git(
-        source.path(),
-        &["add", "--force", "lib/tracked.txt", "lib/unwanted.txt"],
-    )
-    .await?;
+    git(source.path(), &["add", "--force", "lib/tracked.txt", "lib/unwanted.txt"]).await?;
 
-    dev.pm(&[
-        "deploy",
-        &source.path().display().to_string(),
-        "--name",
-        "wiki",
-    ])
-    .await?
-    .success()?;
+    dev.pm(&["deploy", &source.path().display().to_string(), "--name", "wiki"]).await?.success()?;
 
-    for (path, status) in [
-        ("/lib/tracked.txt", 200),
-        ("/lib/unwanted.txt", 404),
-        ("/lib/local.txt", 404),
-        ("/data/private.txt", 403),
-    ] {
-        assert_eq!(
-            dev.get(&DevProcess::host("wiki"), path).await?.status,
-            status,
-            "{path}"
-        );
+    for (path, status) in
+        [("/lib/tracked.txt", 200), ("/lib/unwanted.txt", 404), ("/lib/local.txt", 404), ("/data/private.txt", 403)]
+    {
+        assert_eq!(dev.get(&DevProcess::host("wiki"), path).await?.status, status, "{path}");
     }
     dev.mark_passed();
     Ok(())
@@ -294,10 +247,7 @@ mod gate {
         }
         assert_eq!(body(&dev, "shop").await?, "a page");
         let files = dev.get(&DevProcess::host("shop"), "/files").await?.text();
-        assert!(
-            files.contains("Procfile") && !files.contains("secret.log"),
-            "{files}"
-        );
+        assert!(files.contains("Procfile") && !files.contains("secret.log"), "{files}");
         assert_eq!(dev.instances("shop").await?.len(), 1);
 
         let other = dev.directory().join("other/shop");
@@ -317,11 +267,7 @@ mod gate {
         dev.pm(&deploy).await?.success()?;
         eventually("the new worker works", || async {
             let logs = dev.pm(&["logs", "shop", "--type", "worker"]).await.ok()?;
-            logs.success()
-                .ok()?
-                .stdout
-                .contains("at work")
-                .then_some(())
+            logs.success().ok()?.stdout.contains("at work").then_some(())
         })
         .await?;
         dev.mark_passed();

@@ -30,14 +30,8 @@ const TOKEN: &str = "the token of a coding agent";
 
 /// Sends a request with [`TOKEN`], and returns the body of the response.
 async fn send(dev: &DevProcess, method: &str, path: &str, body: &Value) -> Result<Value> {
-    let client = reqwest::Client::builder()
-        .no_proxy()
-        .danger_accept_invalid_certs(true)
-        .build()?;
-    let request = client.request(
-        method.to_uppercase().parse()?,
-        format!("{}{path}", dev.api()?),
-    );
+    let client = reqwest::Client::builder().no_proxy().danger_accept_invalid_certs(true).build()?;
+    let request = client.request(method.to_uppercase().parse()?, format!("{}{path}", dev.api()?));
     let response = request.bearer_auth(TOKEN).json(body).send().await?;
     Ok(serde_json::from_slice(&response.bytes().await?).unwrap_or_default())
 }
@@ -50,21 +44,11 @@ async fn attempt(dev: &DevProcess, line: &str) -> Result<PmOutput> {
 /// Creates [`TOKEN`] and the user `laura`, and protects an application with her as its approver.
 pub(crate) async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
     let token = json!({ "name": "agent", "role": "admin", "hash": Digest::of(TOKEN.as_bytes()) });
-    dev.client()?
-        .change(
-            &common::api::tokens::CREATE,
-            (),
-            &serde_json::from_value(token)?,
-            None,
-        )
-        .await?;
+    dev.client()?.change(&common::api::tokens::CREATE, (), &serde_json::from_value(token)?, None).await?;
     invite(&dev.client()?).await?;
     let line = format!("protect {application} --approver laura");
     let too_early = attempt(dev, &line).await?.failure()?.stderr;
-    ensure!(
-        too_early.contains("not a user who has signed in"),
-        "{too_early}"
-    );
+    ensure!(too_early.contains("not a user who has signed in"), "{too_early}");
     accept_invitation(&dev.client()?).await?;
     pm_line(dev, &line).await.map(drop)
 }
@@ -72,9 +56,7 @@ pub(crate) async fn protect(dev: &DevProcess, application: &str) -> Result<()> {
 /// Invites the user `laura`.
 pub(crate) async fn invite(client: &Client) -> Result<()> {
     let invitation = json!({ "name": "laura", "hash": Digest::of(b"invitation"), "ttl": 60_000 });
-    client
-        .change(&INVITE, (), &serde_json::from_value(invitation)?, None)
-        .await?;
+    client.change(&INVITE, (), &serde_json::from_value(invitation)?, None).await?;
     Ok(())
 }
 
@@ -93,30 +75,17 @@ pub(crate) async fn accept_invitation(client: &Client) -> Result<()> {
 
 /// Approves the newest request as `laura`.
 pub(crate) async fn approve(client: &Client, password: &str) -> Result<()> {
-    let request = client
-        .get(&REQUESTS, (), &NoQuery {})
-        .await?
-        .pop()
-        .context("a request waits")?;
+    let request = client.get(&REQUESTS, (), &NoQuery {}).await?.pop().context("a request waits")?;
     let proof = json!({ "password": { "name": "laura", "password": password } });
     let login = json!({ "hash": Digest::of(request.url.as_bytes()), "proof": proof });
     let login = serde_json::from_value(login)?;
-    Ok(client
-        .change(&APPROVE, request.number, &login, None)
-        .await?)
+    Ok(client.change(&APPROVE, request.number, &login, None).await?)
 }
 
 /// Runs a command that must wait for exactly one approval.
 async fn with_approval(dev: &DevProcess, line: &str) -> Result<()> {
-    let refusal = pm_line(dev, line)
-        .await
-        .map_err(|error| format!("{error:#}"));
-    ensure!(
-        refusal
-            .as_ref()
-            .is_err_and(|text| text.contains("/approvals/")),
-        "{line}: {refusal:?}"
-    );
+    let refusal = pm_line(dev, line).await.map_err(|error| format!("{error:#}"));
+    ensure!(refusal.as_ref().is_err_and(|text| text.contains("/approvals/")), "{line}: {refusal:?}");
     approve(&dev.client()?, PASSWORD).await?;
     pm_line(dev, line).await.map(drop)
 }
@@ -131,51 +100,27 @@ fn undo_command(output: &PmOutput) -> Result<String> {
 
 /// The newest jobs of all kinds.
 async fn jobs(dev: &DevProcess) -> Result<Vec<Job>> {
-    let filter = JobFilter {
-        runs: Some(true),
-        data: Some(true),
-        ..JobFilter::default()
-    };
+    let filter = JobFilter { runs: Some(true), data: Some(true), ..JobFilter::default() };
     Ok(dev.client()?.get(&LIST, (), &filter).await?)
 }
 
 async fn run(dev: &DevProcess, script: &str) -> Result<String> {
     let script = format!("sql() {{ psql \"$DATABASE_URL\" -qAtc \"$1\"; }}; {script}");
-    Ok(dev
-        .pm(&["run", "shop", "--", "sh", "-ec", &script])
-        .await?
-        .success()?
-        .stdout)
+    Ok(dev.pm(&["run", "shop", "--", "sh", "-ec", &script]).await?.success()?.stdout)
 }
 
 /// A shop with a row and an upload, whose database is being archived.
 async fn shop_with_data() -> Result<DevProcess> {
     require(&[need::POSTGRES, need::BUSYBOX]);
-    let dev = DevProcess::start_with(DevOptions {
-        intervals: "archive=1000",
-        ..DevOptions::default()
-    })
-    .await?;
+    let dev = DevProcess::start_with(DevOptions { intervals: "archive=1000", ..DevOptions::default() }).await?;
     let mut shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
-    shop.set(
-        "/services",
-        json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]),
-    )?;
+    shop.set("/services", json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]))?;
     deploy(&dev, shop.set("/application/keep", json!(["uploads"]))?).await?;
-    run(
-        &dev,
-        "sql 'CREATE TABLE orders AS SELECT 7'; echo photo >uploads/a",
-    )
-    .await?;
+    run(&dev, "sql 'CREATE TABLE orders AS SELECT 7'; echo photo >uploads/a").await?;
     pm_line(&dev, "service backup shop db --every 6h").await?;
     let names = (dev.application("shop").await?.id, "db".parse()?);
     eventually("the archive has begun", || async {
-        let archive = dev
-            .client()
-            .ok()?
-            .get(&recovery::ARCHIVE, names.clone(), &NoQuery {})
-            .await
-            .ok()?;
+        let archive = dev.client().ok()?.get(&recovery::ARCHIVE, names.clone(), &NoQuery {}).await.ok()?;
         archive.windows.last()?.is_open.then_some(())
     })
     .await?;
@@ -187,13 +132,7 @@ async fn shop_with_data() -> Result<DevProcess> {
 async fn try_every_endpoint(dev: &DevProcess) -> Result<String> {
     let document = send(dev, "get", "/v1/openapi.json", &Value::Null).await?;
     let id = dev.application("shop").await?.id.to_string();
-    let node = dev
-        .instances("shop")
-        .await?
-        .pop()
-        .context("it has an instance")?
-        .node
-        .to_string();
+    let node = dev.instances("shop").await?.pop().context("it has an instance")?.node.to_string();
     let names = [
         ("{application}", &*id),
         ("{workspace}", "default"),
@@ -205,8 +144,7 @@ async fn try_every_endpoint(dev: &DevProcess) -> Result<String> {
     for (path, methods) in document["paths"].as_object().context("it has paths")? {
         for (method, operation) in methods.as_object().context("it has methods")? {
             // These two wait only for a value or a channel that a protected application has.
-            let is_conditional = [workspaces::CHANGE.path, notifications::REMOVE.path]
-                .contains(&path.as_str())
+            let is_conditional = [workspaces::CHANGE.path, notifications::REMOVE.path].contains(&path.as_str())
                 && (method != "delete" || path == notifications::REMOVE.path);
             let waits = operation["x-protection"] == "approval" && !is_conditional;
             if !waits && ["get", "head", "parameters"].contains(&method.as_str()) {
@@ -214,12 +152,8 @@ async fn try_every_endpoint(dev: &DevProcess) -> Result<String> {
             }
             // Draining the only node would be allowed, and would only stop the application.
             let filled = path.replace("{node}", if waits { &node } else { "999" });
-            let filled = names
-                .iter()
-                .fold(filled, |path, (name, value)| path.replace(name, value));
-            let parts = filled
-                .split('/')
-                .map(|part| if part.starts_with('{') { "999" } else { part });
+            let filled = names.iter().fold(filled, |path, (name, value)| path.replace(name, value));
+            let parts = filled.split('/').map(|part| if part.starts_with('{') { "999" } else { part });
             let body = match (method.as_str(), path.as_str()) {
                 ("post", "/v1/people") => {
                     json!({ "name": "Laura", "hash": Digest::of(b"reset"), "ttl": 60_000 })
@@ -243,10 +177,7 @@ async fn approver_gets_all_data_back_after_a_token_has_tried_everything() -> Res
     let id = dev.application("shop").await?.id;
 
     let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'; rm uploads/a";
-    let wrecked = dev
-        .pm(&["run", "shop", "--", "sh", "-ec", wreck])
-        .await?
-        .success()?;
+    let wrecked = dev.pm(&["run", "shop", "--", "sh", "-ec", wreck]).await?.success()?;
     pm_line(&dev, "env set shop MODE=evil").await?;
     for _ in 0..9 {
         pm_line(&dev, "service backup shop kept").await?;
@@ -254,12 +185,7 @@ async fn approver_gets_all_data_back_after_a_token_has_tried_everything() -> Res
     let surprises = try_every_endpoint(&dev).await?;
     eventually("the jobs that were allowed have ended", || async {
         pm_line(&dev, "start shop").await.ok()?;
-        dev.application("shop")
-            .await
-            .ok()?
-            .job
-            .is_none()
-            .then_some(())
+        dev.application("shop").await.ok()?.job.is_none().then_some(())
     })
     .await?;
     let status = pm_line(&dev, "status shop").await?.stdout;
@@ -267,23 +193,12 @@ async fn approver_gets_all_data_back_after_a_token_has_tried_everything() -> Res
 
     assert_eq!(surprises, "");
     assert!(
-        wrecked.stderr.contains("`pm protect shop --restore 1`")
-            && wrecked.stderr.contains("the archive of `db`"),
+        wrecked.stderr.contains("`pm protect shop --restore 1`") && wrecked.stderr.contains("the archive of `db`"),
         "{}",
         wrecked.stderr
     );
-    assert!(
-        status.contains("is protected") && status.contains("agent wants to delete the application"),
-        "{status}"
-    );
-    assert_eq!(
-        run(
-            &dev,
-            "sql 'SELECT * FROM orders'; cat uploads/a; echo ${MODE-unset}"
-        )
-        .await?,
-        "7\nphoto\nunset\n"
-    );
+    assert!(status.contains("is protected") && status.contains("agent wants to delete the application"), "{status}");
+    assert_eq!(run(&dev, "sql 'SELECT * FROM orders'; cat uploads/a; echo ${MODE-unset}").await?, "7\nphoto\nunset\n");
     let points = dev.client()?.get(&VIEW, id, &NoQuery {}).await?.points;
     assert!(points[0].before[0].contains("ran `sh`"), "{points:?}");
     dev.mark_passed();
@@ -295,35 +210,20 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     require(&[need::BUSYBOX]);
     let dev = DevProcess::start().await?;
     for name in ["shop", "blog"] {
-        deploy(
-            &dev,
-            &TestApp::command(name, "busybox httpd -f -p %(port)d")?,
-        )
-        .await?;
+        deploy(&dev, &TestApp::command(name, "busybox httpd -f -p %(port)d")?).await?;
     }
     pm_line(&dev, "route access allow shop 192.0.2.0/24").await?;
     protect(&dev, "shop").await?;
     let waits = async |line: &str| {
-        let errors = attempt(&dev, &format!("{line} --format json"))
-            .await?
-            .stderr;
+        let errors = attempt(&dev, &format!("{line} --format json")).await?.stderr;
         anyhow::Ok(errors.contains("approval_required") && errors.contains("/approvals/"))
     };
     let open = "route access allow shop 192.0.2.0/24 10.0.0.0/8";
 
     assert!(waits(open).await?);
-    let request = dev
-        .client()?
-        .get(&REQUESTS, (), &NoQuery {})
-        .await?
-        .remove(0);
+    let request = dev.client()?.get(&REQUESTS, (), &NoQuery {}).await?.remove(0);
     assert!(request.comparison[0].needs_consent(), "{request:?}");
-    assert!(
-        approve(&dev.client()?, "the password of someone else")
-            .await
-            .is_err()
-            && waits(open).await?
-    );
+    assert!(approve(&dev.client()?, "the password of someone else").await.is_err() && waits(open).await?);
     approve(&dev.client()?, PASSWORD).await?;
     assert!(waits("route access allow shop 0.0.0.0/0").await?);
     assert!(!waits(open).await?);
@@ -338,9 +238,7 @@ async fn approval_needs_a_password_and_covers_one_request_once() -> Result<()> {
     assert!(waits("app publish shop --to other --yes").await?);
     let unnamed = send(&dev, "put", SET_APPROVERS.path, &json!([["omar"]])).await?;
     assert_eq!(unnamed["code"], "body_invalid");
-    attempt(&dev, "protect blog --approver mallory")
-        .await?
-        .failure()?;
+    attempt(&dev, "protect blog --approver mallory").await?.failure()?;
     pm_line(&dev, "app delete blog --yes").await?;
     dev.mark_passed();
     Ok(())
@@ -358,10 +256,7 @@ async fn archive_of_an_idle_database_reaches_the_newest_point() -> Result<()> {
     let point = client.get(&VIEW, id, &NoQuery {}).await?.points.remove(0);
     assert_eq!(point.services[&names.1], None);
     eventually("the archive has the point", || async {
-        let archive = client
-            .get(&recovery::ARCHIVE, names.clone(), &NoQuery {})
-            .await
-            .ok()?;
+        let archive = client.get(&recovery::ARCHIVE, names.clone(), &NoQuery {}).await.ok()?;
         (archive.windows.last()?.until >= point.at).then_some(())
     })
     .await?;

@@ -34,13 +34,11 @@ fn typed(line: &str) -> Vec<String> {
     let root = root();
     line.split_whitespace()
         .skip(1)
-        .map(|word| {
-            if word.starts_with("manifests/") {
-                root.join(word).display().to_string()
-            } else {
-                word.to_owned()
-            }
-        })
+        .map(
+            |word| {
+                if word.starts_with("manifests/") { root.join(word).display().to_string() } else { word.to_owned() }
+            },
+        )
         .collect()
 }
 
@@ -72,22 +70,14 @@ fn samples_match_the_readme() -> Result<()> {
         assert!(python.contains(command), "{line}");
     }
 
-    let rows = text
-        .lines()
-        .filter(|line| line.starts_with("| `manifests/"));
+    let rows = text.lines().filter(|line| line.starts_with("| `manifests/"));
     for row in rows.clone() {
         let cells: Vec<&str> = row.split('`').skip(1).step_by(2).collect();
         let directory = cells[0].trim_start_matches("manifests/");
-        assert!(
-            sample(&format!("{directory}/manifest.yml"))?.contains(cells[1]),
-            "{row}"
-        );
+        assert!(sample(&format!("{directory}/manifest.yml"))?.contains(cells[1]), "{row}");
         if let Some(listens) = cells.get(2) {
             let program = cells[1].split(' ').next_back().unwrap_or_default();
-            assert!(
-                sample(&format!("{directory}/{program}"))?.contains(listens),
-                "{row}"
-            );
+            assert!(sample(&format!("{directory}/{program}"))?.contains(listens), "{row}");
         }
     }
     assert_eq!(rows.count(), 3);
@@ -97,9 +87,7 @@ fn samples_match_the_readme() -> Result<()> {
 #[test]
 fn the_signature_is_checked_as_the_sample_checks_it() -> Result<()> {
     let text = page("applications/crons.md")?;
-    let (_, rest) = text
-        .split_once("```python\n")
-        .context("the page has Python")?;
+    let (_, rest) = text.split_once("```python\n").context("the page has Python")?;
     let (function, _) = rest.split_once("```").context("and an end of it")?;
     let sample = std::fs::read_to_string(root().join("manifests/crons/app.py"))?;
     assert!(sample.contains(function), "{function}");
@@ -116,11 +104,7 @@ async fn cluster_section_works_as_written() -> Result<()> {
     for line in lines {
         let arguments = typed(&line);
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        cluster
-            .pm(&arguments)
-            .await?
-            .success()
-            .with_context(|| format!("typing {line:?}"))?;
+        cluster.pm(&arguments).await?.success().with_context(|| format!("typing {line:?}"))?;
     }
 
     assert_eq!(cluster.end_by(Signal::SIGINT)?, Some(130));
@@ -142,9 +126,7 @@ instances:
     runtime: {plugin: paasmaker.runtime.static, version: 1, parameters: {document_root: site}}
 ";
         let text = page("applications/crons.md")?;
-        let (_, rest) = text
-            .split_once("```yaml\n    crons:")
-            .context("the page has crons")?;
+        let (_, rest) = text.split_once("```yaml\n    crons:").context("the page has crons")?;
         let (crons, _) = rest.split_once("```").context("and an end of them")?;
         let manifest = format!("{BEFORE}    crons:{crons}");
         let checked = common::manifest::parse(&manifest);
@@ -157,9 +139,7 @@ instances:
     #[test]
     fn manifest_example_is_valid() -> Result<()> {
         let text = page("reference/manifest.md")?;
-        let (_, rest) = text
-            .split_once("```yaml\nmanifest:")
-            .context("the page has a manifest")?;
+        let (_, rest) = text.split_once("```yaml\nmanifest:").context("the page has a manifest")?;
         let (manifest, _) = rest.split_once("```").context("and an end of it")?;
         let checked = common::manifest::parse(&format!("manifest:{manifest}"));
         let checked = checked.map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
@@ -175,19 +155,13 @@ instances:
         };
         let dev = DevProcess::start_with(options).await?;
         let text = parts()?.1 + &page("applications/crons.md")?;
-        let lines: Vec<String> = shell_lines(&text)
-            .into_iter()
-            .filter(|line| line.starts_with("pm "))
-            .collect();
+        let lines: Vec<String> = shell_lines(&text).into_iter().filter(|line| line.starts_with("pm ")).collect();
         assert!(lines.len() >= 8, "{lines:#?}");
 
         for line in lines {
             let arguments = typed(&line);
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-            dev.pm(&arguments)
-                .await?
-                .success()
-                .with_context(|| format!("typing {line:?}"))?;
+            dev.pm(&arguments).await?.success().with_context(|| format!("typing {line:?}"))?;
         }
 
         assert!(body(&dev, "guestbook").await?.contains("\"greeting\""));

@@ -23,18 +23,10 @@ impl MigratingApp {
     }
 
     /// Deploys with these commands; `$RECORD` is the file.
-    async fn deploy(
-        &mut self,
-        dev: &DevProcess,
-        commands: &[&str],
-    ) -> Result<integration::PmOutput> {
+    async fn deploy(&mut self, dev: &DevProcess, commands: &[&str]) -> Result<integration::PmOutput> {
         let record = self.record.display().to_string();
-        let commands: Vec<String> = commands
-            .iter()
-            .map(|command| command.replace("$RECORD", &record))
-            .collect();
-        self.application
-            .set("/application/release", json!({ "commands": commands }))?;
+        let commands: Vec<String> = commands.iter().map(|command| command.replace("$RECORD", &record)).collect();
+        self.application.set("/application/release", json!({ "commands": commands }))?;
         dev.pm(&["deploy", self.application.argument()?]).await
     }
 
@@ -86,10 +78,7 @@ async fn concurrent_deployments_run_one_after_another() -> Result<()> {
     let commands = ["echo begun >> $RECORD", &wait];
     let first = shop.deploy(&dev, &commands);
     let second = async {
-        eventually("the first is under way", || async {
-            dev.application("meet").await.ok()?.job
-        })
-        .await?;
+        eventually("the first is under way", || async { dev.application("meet").await.ok()?.job }).await?;
         let setting = dev.pm(&["env", "set", "meet", "LEVEL=two", "--detach"]);
         let opening = async {
             // It waits, or it would have failed by now.
@@ -104,15 +93,8 @@ async fn concurrent_deployments_run_one_after_another() -> Result<()> {
 
     first?.success()?;
     let second = second?.success()?;
-    assert!(
-        second.stderr.contains("waiting for job"),
-        "{}",
-        second.stderr
-    );
-    eventually("each has run its commands", || async {
-        (shop.lines().len() == 2).then_some(())
-    })
-    .await?;
+    assert!(second.stderr.contains("waiting for job"), "{}", second.stderr);
+    eventually("each has run its commands", || async { (shop.lines().len() == 2).then_some(()) }).await?;
     dev.mark_passed();
     Ok(())
 }
@@ -121,33 +103,19 @@ async fn concurrent_deployments_run_one_after_another() -> Result<()> {
 #[tokio::test]
 async fn failure_before_and_stops_a_build_and_a_release_but_not_a_start() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let commands =
-        json!({"commands": ["if true; then", "ls /absent && echo b", "fi", "echo next"]});
+    let commands = json!({"commands": ["if true; then", "ls /absent && echo b", "fi", "echo next"]});
     let plugins = |plugin| json!([{"plugin": plugin, "parameters": commands}]);
 
     for (key, value, is_deployed) in [
-        (
-            "/application/prepare",
-            json!({"commands": plugins("paasmaker.prepare.shell")}),
-            false,
-        ),
+        ("/application/prepare", json!({"commands": plugins("paasmaker.prepare.shell")}), false),
         ("/application/release", commands.clone(), false),
-        (
-            "/instances/0/startup",
-            plugins("paasmaker.startup.shell"),
-            true,
-        ),
+        ("/instances/0/startup", plugins("paasmaker.startup.shell"), true),
     ] {
         let mut shop = TestApp::command("shop", "python3 -u -m http.server %(port)d")?;
-        let output = dev
-            .pm(&["deploy", shop.set(key, value)?.argument()?])
-            .await?;
+        let output = dev.pm(&["deploy", shop.set(key, value)?.argument()?]).await?;
 
         assert_eq!(output.code == Some(0), is_deployed, "{key}: {output:?}");
-        assert!(
-            is_deployed || output.stderr.contains("status 2: ls /absent"),
-            "{output:?}"
-        );
+        assert!(is_deployed || output.stderr.contains("status 2: ls /absent"), "{output:?}");
     }
     dev.mark_passed();
     Ok(())
@@ -157,24 +125,17 @@ mod gate {
     use super::*;
 
     #[tokio::test]
-    async fn migration_runs_once_for_each_release_and_one_that_fails_changes_nothing() -> Result<()>
-    {
+    async fn migration_runs_once_for_each_release_and_one_that_fails_changes_nothing() -> Result<()> {
         let dev = DevProcess::start().await?;
         let mut shop = MigratingApp::new(&dev, "shop")?;
         let commands = ["echo \"migrated ${LEVEL:-none} in $PWD\" | tee -a $RECORD"];
 
         let output = shop.deploy(&dev, &commands).await?.success()?;
-        assert!(
-            output.stderr.contains("Ran the release commands"),
-            "{}",
-            output.stderr
-        );
+        assert!(output.stderr.contains("Ran the release commands"), "{}", output.stderr);
         assert_eq!(shop.lines(), ["migrated none in /app"]);
         dev.pm(&["restart", "shop"]).await?.success()?;
         assert_eq!(shop.lines().len(), 1, "a restart is no release");
-        dev.pm(&["env", "set", "shop", "LEVEL=one"])
-            .await?
-            .success()?;
+        dev.pm(&["env", "set", "shop", "LEVEL=one"]).await?.success()?;
         assert_eq!(shop.lines()[1], "migrated one in /app");
         dev.pm(&["release", "rollback", "shop"]).await?.success()?;
         assert_eq!(shop.lines().len(), 2, "going back runs nothing");

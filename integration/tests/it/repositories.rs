@@ -47,22 +47,14 @@ impl Forge {
         fs::write(&script, include_str!("repositories/forge.py"))?;
         let mut server = Command::new("python3")
             .arg(&script)
-            .args([
-                directory.to_str().context("the name is UTF-8")?,
-                USER,
-                PASSWORD,
-            ])
+            .args([directory.to_str().context("the name is UTF-8")?, USER, PASSWORD])
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
         let output = server.stdout.take().context("it has an output")?;
         let port = BufReader::new(output).lines().next_line().await?;
         let port = port.context("the forge says its port")?;
-        let forge = Self {
-            url: format!("http://127.0.0.1:{port}/acme/shop.git"),
-            directory,
-            _server: server,
-        };
+        let forge = Self { url: format!("http://127.0.0.1:{port}/acme/shop.git"), directory, _server: server };
         let work = forge.work_tree();
         fs::create_dir_all(work.join("site"))?;
         fs::write(work.join("manifest.yml"), MANIFEST)?;
@@ -109,28 +101,17 @@ async fn connect(dev: &DevProcess, forge: &Forge, extra: &[&str]) -> Result<Hook
     let mut documents = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
     let connected = documents.next().context("it says what was connected")??;
     let text = |name: &str| connected[name].as_str().map(ToOwned::to_owned);
-    Ok(Hook {
-        url: text("hook").context("where hooks go")?,
-        secret: text("hook_secret").context("the secret")?,
-    })
+    Ok(Hook { url: text("hook").context("where hooks go")?, secret: text("hook_secret").context("the secret")? })
 }
 
 /// Connects `shop`, opens a pull request whose preview gets scrubbed data, and waits until its branch is deployed.
 pub(crate) async fn preview_with_data(dev: &DevProcess, forge: &Forge, scrub: &str) -> Result<()> {
     let hook = connect(dev, forge, &["--pull-requests"]).await?;
-    dev.pm(&["repository", "previews", "shop", "--scrub", scrub])
-        .await?
-        .success()?;
+    dev.pm(&["repository", "previews", "shop", "--scrub", scrub]).await?.success()?;
     forge.push("idea", "an idea").await?;
-    hook.deliver("pull_request", &pull_request_event("opened", "acme/shop"))
-        .await?;
+    hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
     let fetch = eventually("the pull request has a result", || async {
-        let view: Value = dev
-            .pm(&["repository", "show", "shop", "--format=json"])
-            .await
-            .ok()?
-            .json()
-            .ok()?;
+        let view: Value = dev.pm(&["repository", "show", "shop", "--format=json"]).await.ok()?.json().ok()?;
         let mut fetches = view["fetches"].as_array()?.iter();
         fetches.find(|fetch| fetch["source"] == "#7").cloned()
     })
@@ -155,10 +136,7 @@ impl Hook {
             .post(self.url.replacen(HOST, "127.0.0.1", 1))
             .header("host", HOST)
             .header("x-github-event", event)
-            .header(
-                "x-hub-signature-256",
-                format!("sha256={}", digits.collect::<String>()),
-            )
+            .header("x-hub-signature-256", format!("sha256={}", digits.collect::<String>()))
             .header("content-type", "application/json")
             .body(body)
             .send()
@@ -193,10 +171,8 @@ fn pull_request_event(action: &str, from: &str) -> Value {
 }
 
 async fn wait_for_body(dev: &DevProcess, text: &str) -> Result<()> {
-    eventually(&format!("the shop says {text}"), || async {
-        (body(dev, "shop").await.ok()? == text).then_some(())
-    })
-    .await
+    eventually(&format!("the shop says {text}"), || async { (body(dev, "shop").await.ok()? == text).then_some(()) })
+        .await
 }
 
 #[tokio::test]
@@ -210,13 +186,9 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
     forge.push("main", "second").await?;
     let forged = hook.send("push", &push, "guess").await?;
     assert_eq!(forged.0, 403, "{}", forged.1);
-    let other = hook
-        .deliver("push", &push_event("acme/bakery", "main"))
-        .await?;
+    let other = hook.deliver("push", &push_event("acme/bakery", "main")).await?;
     assert_eq!(other.0, 422, "{}", other.1);
-    let idea = hook
-        .deliver("push", &push_event("acme/shop", "idea"))
-        .await?;
+    let idea = hook.deliver("push", &push_event("acme/shop", "idea")).await?;
     assert_eq!(idea, (200, "`idea` is not deployed.\n".to_owned()));
     assert_eq!(hook.deliver("ping", &push).await?.0, 200);
     assert_eq!(body(&dev, "shop").await?, "first");
@@ -225,8 +197,7 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
     wait_for_body(&dev, "second").await?;
     eventually("the forge has heard of it", || async {
         let statuses = forge.statuses().ok()?;
-        let expected = ["pending", "success"]
-            .map(|state| ("paasmaker: shop in default".to_owned(), state.to_owned()));
+        let expected = ["pending", "success"].map(|state| ("paasmaker: shop in default".to_owned(), state.to_owned()));
         (statuses == expected).then_some(())
     })
     .await?;
@@ -241,28 +212,13 @@ async fn push_to_a_forge_deploys_only_if_its_webhook_is_authentic() -> Result<()
     assert!(!tokens.contains("repository"), "{tokens}");
 
     // Who connects it again gives no keys anew, and the hook stays.
-    let again = [
-        "repository",
-        "connect",
-        "shop",
-        &forge.url,
-        "--branch",
-        "main",
-    ];
+    let again = ["repository", "connect", "shop", &forge.url, "--branch", "main"];
     let again = dev.pm(&again).await?.success()?;
-    assert!(
-        again.stdout.contains("The webhook stays the same"),
-        "{}",
-        again.stdout
-    );
+    assert!(again.stdout.contains("The webhook stays the same"), "{}", again.stdout);
     assert_eq!(hook.deliver("push", &push).await?.0, 202);
     let disconnect = ["repository", "disconnect", "shop"];
     dev.pm(&disconnect).await?.success()?;
-    assert_eq!(
-        hook.deliver("push", &push).await?.0,
-        403,
-        "strangers are not told whether there is a repository"
-    );
+    assert_eq!(hook.deliver("push", &push).await?.0, 403, "strangers are not told whether there is a repository");
     let none = dev.pm(&disconnect).await?.failure()?.stderr;
     assert!(none.contains("`shop` has no repository"), "{none}");
     assert_eq!(body(&dev, "shop").await?, "second");
@@ -276,14 +232,7 @@ async fn protected_application_outlives_the_preview_next_to_it() -> Result<()> {
     let forge = Forge::start(&dev).await?;
     preview_with_data(&dev, &forge, "true").await?;
     let project = forge.work_tree();
-    pm_line(
-        &dev,
-        &format!(
-            "deploy {} --as blog --workspace shop-pr-7",
-            project.display()
-        ),
-    )
-    .await?;
+    pm_line(&dev, &format!("deploy {} --as blog --workspace shop-pr-7", project.display())).await?;
     crate::protection::protect(&dev, "blog --workspace shop-pr-7").await?;
 
     pm_line(&dev, "repository disconnect shop").await?;
@@ -300,9 +249,7 @@ async fn commit_yields_the_same_package_however_it_is_deployed() -> Result<()> {
     let dev = DevProcess::start().await?;
     let forge = Forge::start(&dev).await?;
     for workspace in ["pushed", "fetched"] {
-        dev.pm(&["workspace", "create", workspace])
-            .await?
-            .success()?;
+        dev.pm(&["workspace", "create", workspace]).await?.success()?;
     }
 
     let work = forge.work_tree();
@@ -319,10 +266,7 @@ async fn commit_yields_the_same_package_however_it_is_deployed() -> Result<()> {
         packages.push(source.package);
     }
     assert_eq!(packages.len(), 3);
-    assert!(
-        packages.iter().all(|one| *one == packages[0]),
-        "{packages:?}"
-    );
+    assert!(packages.iter().all(|one| *one == packages[0]), "{packages:?}");
     dev.mark_passed();
     Ok(())
 }
@@ -345,36 +289,21 @@ async fn push_to_a_url_needs_no_pm() -> Result<()> {
     let (work, url) = (forge.work_tree(), to(&dev, "default")?);
 
     let (accepted, output) = push(&dev, &work, &[&url, "main"]).await?;
-    assert!(
-        accepted && output.contains("Switched the traffic"),
-        "{output}"
-    );
+    assert!(accepted && output.contains("Switched the traffic"), "{output}");
     wait_for_body(&dev, "first").await?;
     let unknown = url.replace("me:", "me:not");
     let (accepted, output) = push(&dev, &work, &[&unknown, "main"]).await?;
-    assert!(
-        !accepted && output.contains("The token is not known"),
-        "{output}"
-    );
+    assert!(!accepted && output.contains("The token is not known"), "{output}");
 
     // Two at once: the second does not replace what it has not seen.
-    let others = [
-        other(&dev, &work, "ada").await?,
-        other(&dev, &work, "bob").await?,
-    ];
+    let others = [other(&dev, &work, "ada").await?, other(&dev, &work, "bob").await?];
     let arguments = [url.as_str(), "main"];
-    let both = tokio::try_join!(
-        push(&dev, &others[0], &arguments),
-        push(&dev, &others[1], &arguments)
-    )?;
+    let both = tokio::try_join!(push(&dev, &others[0], &arguments), push(&dev, &others[1], &arguments))?;
     let taken = [both.0.0, both.1.0];
     assert!(taken[0] != taken[1], "{both:?}");
     wait_for_body(&dev, if taken[0] { "ada" } else { "bob" }).await?;
     let rejected = if taken[0] { &both.1.1 } else { &both.0.1 };
-    assert!(
-        rejected.contains("another commit was deployed"),
-        "{rejected}"
-    );
+    assert!(rejected.contains("another commit was deployed"), "{rejected}");
 
     // What was kept of earlier pushes may go at any time.
     let cache = dev.data().join("heart/cache");
@@ -409,12 +338,7 @@ async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()>
     write("back end/site/index.html", "one")?;
     write("live.yml", MANIFEST)?;
     forge.push("main", "elsewhere").await?;
-    connect(
-        &dev,
-        &forge,
-        &["--dir", "back end", "--manifest", "live.yml"],
-    )
-    .await?;
+    connect(&dev, &forge, &["--dir", "back end", "--manifest", "live.yml"]).await?;
     assert_eq!(body(&dev, "shop").await?, "one");
     let fetched = async |subject: &str| {
         forge.push("main", subject).await?;
@@ -428,18 +352,12 @@ async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()>
 
     let pm = integration::pm_program()?;
     let mut remote = Command::new(pm);
-    remote
-        .args(["git", "remote", "shop"])
-        .current_dir(&work)
-        .env("XDG_CONFIG_HOME", dev.config_home());
+    remote.args(["git", "remote", "shop"]).current_dir(&work).env("XDG_CONFIG_HOME", dev.config_home());
     ensure!(remote.output().await?.status.success());
     write("back end/site/index.html", "two")?;
     commit(&work, "the folder").await?;
     let (accepted, output) = push(&dev, &work, &["-o", "dir=../..", "paasmaker", "main"]).await?;
-    assert!(
-        !accepted && output.contains("no directory `../..`"),
-        "{output}"
-    );
+    assert!(!accepted && output.contains("no directory `../..`"), "{output}");
     let (accepted, output) = push(&dev, &work, &["paasmaker", "main"]).await?;
     assert!(accepted, "{output}");
     assert_eq!(body(&dev, "shop").await?, "two");
@@ -447,10 +365,7 @@ async fn folder_is_deployed_only_when_it_or_its_manifest_changes() -> Result<()>
     write("site/index.html", "again")?;
     commit(&work, "another folder").await?;
     let (accepted, output) = push(&dev, &work, &["paasmaker", "main"]).await?;
-    assert!(
-        accepted && output.contains("Nothing has changed"),
-        "{output}"
-    );
+    assert!(accepted && output.contains("Nothing has changed"), "{output}");
     dev.mark_passed();
     Ok(())
 }
@@ -464,10 +379,7 @@ async fn preview_that_reads_a_variable(was_planned: bool) -> Result<()> {
     fs::remove_file(work.join("manifest.yml"))?;
     fs::write(work.join("requirements.txt"), "")?;
     fs::write(work.join("config.py"), "REGION = os.environ['REGION']\n")?;
-    fs::write(
-        work.join("Procfile"),
-        "web: python -m http.server $PORT --directory site",
-    )?;
+    fs::write(work.join("Procfile"), "web: python -m http.server $PORT --directory site")?;
     if was_planned {
         forge.push("main", "first").await?;
         pm_line(&dev, "workspace set default --env REGION=north").await?;
@@ -484,14 +396,8 @@ async fn preview_that_reads_a_variable(was_planned: bool) -> Result<()> {
         (response.status == 401).then_some(())
     })
     .await?;
-    let variables = pm_line(&dev, "--workspace shop-pr-7 env list shop")
-        .await?
-        .stdout;
-    assert_eq!(
-        variables.contains("PAASMAKER_PLAN"),
-        was_planned,
-        "{variables}"
-    );
+    let variables = pm_line(&dev, "--workspace shop-pr-7 env list shop").await?.stdout;
+    assert_eq!(variables.contains("PAASMAKER_PLAN"), was_planned, "{variables}");
     dev.mark_passed();
     Ok(())
 }
@@ -515,10 +421,7 @@ async fn failed_push_keeps_its_reason_however_long_its_plan_is() -> Result<()> {
     fs::remove_file(work.join("manifest.yml"))?;
     let workers = (0..40).map(|number| format!("worker{number}: sleep 1000\n"));
     let release = "release: echo 'error: the table is locked'; false\n".to_owned();
-    fs::write(
-        work.join("Procfile"),
-        workers.chain([release]).collect::<String>(),
-    )?;
+    fs::write(work.join("Procfile"), workers.chain([release]).collect::<String>())?;
     forge.push("main", "broken").await?;
 
     dev.pm(&["repository", "fetch", "shop"]).await?.failure()?;
@@ -526,10 +429,7 @@ async fn failed_push_keeps_its_reason_however_long_its_plan_is() -> Result<()> {
     let show = ["repository", "show", "shop", "--format=json"];
     let view: Value = dev.pm(&show).await?.success()?.json()?;
     let error = &view["fetches"][1]["error"];
-    assert_eq!(
-        [&error["code"], &error["job"]],
-        [&json!("job_failed"), &json!(2)]
-    );
+    assert_eq!([&error["code"], &error["job"]], [&json!("job_failed"), &json!(2)]);
     let shown = dev.pm(&show[..3]).await?.success()?.stdout;
     assert!(shown.contains("why: error: the table is locked"), "{shown}");
     dev.mark_passed();
@@ -544,30 +444,19 @@ mod gate {
         let dev = DevProcess::start().await?;
         let forge = Forge::start(&dev).await?;
         let hook = connect(&dev, &forge, &["--pull-requests"]).await?;
-        dev.pm(&["env", "set", "shop", "PLACE=here"])
-            .await?
-            .success()?;
+        dev.pm(&["env", "set", "shop", "PLACE=here"]).await?.success()?;
         forge.push("idea", "an idea").await?;
         let read = async |path: &str| {
             let answer = dev.get("web.shop.shop-pr-7.localhost", path).await?;
             anyhow::Ok((answer.status, answer.text()))
         };
 
-        let from_fork = hook
-            .deliver("pull_request", &pull_request_event("opened", "eve/shop"))
-            .await?;
+        let from_fork = hook.deliver("pull_request", &pull_request_event("opened", "eve/shop")).await?;
         assert!(from_fork.1.contains("are not deployed"), "{}", from_fork.1);
-        let same_repo = hook
-            .deliver("pull_request", &pull_request_event("opened", "acme/shop"))
-            .await?;
+        let same_repo = hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
         assert_eq!(same_repo, (202, "#7 will be deployed.\n".to_owned()));
-        eventually("the preview asks for a login", || async {
-            (read("/").await.ok()?.0 == 401).then_some(())
-        })
-        .await?;
-        dev.pm(&["--workspace", "shop-pr-7", "access", "login", "shop", "off"])
-            .await?
-            .success()?;
+        eventually("the preview asks for a login", || async { (read("/").await.ok()?.0 == 401).then_some(()) }).await?;
+        dev.pm(&["--workspace", "shop-pr-7", "access", "login", "shop", "off"]).await?.success()?;
         eventually("the idea can be looked at", || async {
             (read("/").await.ok()? == (200, "an idea".to_owned())).then_some(())
         })
@@ -575,9 +464,7 @@ mod gate {
         assert_eq!(read("/place").await?, (200, "here\n".to_owned()));
         assert_eq!(body(&dev, "shop").await?, "first");
 
-        let closed = hook
-            .deliver("pull_request", &pull_request_event("closed", "acme/shop"))
-            .await?;
+        let closed = hook.deliver("pull_request", &pull_request_event("closed", "acme/shop")).await?;
         assert_eq!(closed.0, 202, "{}", closed.1);
         let is_gone = || async {
             let listed = dev.pm(&["workspace", "list"]).await.ok()?.success().ok()?;
@@ -588,15 +475,9 @@ mod gate {
         assert_eq!(body(&dev, "shop").await?, "first");
 
         // A disconnected repository does not report its end.
-        hook.deliver("pull_request", &pull_request_event("reopened", "acme/shop"))
-            .await?;
-        eventually("it is there again", || async {
-            (read("/").await.ok()?.0 == 401).then_some(())
-        })
-        .await?;
-        dev.pm(&["repository", "disconnect", "shop"])
-            .await?
-            .success()?;
+        hook.deliver("pull_request", &pull_request_event("reopened", "acme/shop")).await?;
+        eventually("it is there again", || async { (read("/").await.ok()?.0 == 401).then_some(()) }).await?;
+        dev.pm(&["repository", "disconnect", "shop"]).await?.success()?;
         eventually("the workspace is gone for good", is_gone).await?;
         dev.mark_passed();
         Ok(())

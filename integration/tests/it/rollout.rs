@@ -75,14 +75,8 @@ async fn an_exclusive_type_never_runs_in_two_versions_and_loses_no_request() -> 
     application.set("/instances/0/exclusive", true.into())?;
     // Every start takes a lock that only one process can hold; a second one would end with an error.
     let lock = dev.shared().join("exclusive.lock");
-    let command = format!(
-        "flock --nonblock {} python3 -u server.py %(port)d",
-        lock.display()
-    );
-    application.set(
-        "/instances/0/runtime/parameters/launch_command",
-        command.into(),
-    )?;
+    let command = format!("flock --nonblock {} python3 -u server.py %(port)d", lock.display());
+    application.set("/instances/0/runtime/parameters/launch_command", command.into())?;
     deploy(&dev, &application).await?;
     let load = Load::start_unpaced(dev.router()?, &DevProcess::host("single"), 4);
     load.wait_for(200).await?;
@@ -102,10 +96,7 @@ async fn an_exclusive_type_never_runs_in_two_versions_and_loses_no_request() -> 
 
 #[tokio::test]
 async fn previous_release_is_stopped_when_the_watch_window_ends() -> Result<()> {
-    let options = integration::DevOptions {
-        watch_window: Some(1),
-        ..integration::DevOptions::default()
-    };
+    let options = integration::DevOptions { watch_window: Some(1), ..integration::DevOptions::default() };
     let dev = DevProcess::start_with(options).await?;
     let application = TestApp::site("hello", "one")?;
     deploy(&dev, &application).await?;

@@ -20,9 +20,7 @@ async fn deployed(name: &str) -> Result<DevProcess> {
     let dev = DevProcess::start().await?;
     let application = TestApp::command(name, "python3 -u -m http.server %(port)d")?;
     application.file("greeting", "hello from the package")?;
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", application.argument()?]).await?.success()?;
     Ok(dev)
 }
 
@@ -69,8 +67,7 @@ async fn hundred_megabytes_stream_through_a_command_intact() -> Result<()> {
     drop(file);
 
     let mut run = command(&dev, &["run", "pipe", "--", "cat"])?;
-    run.stdin(File::open(&input_file)?)
-        .stdout(File::create(&output_file)?);
+    run.stdin(File::open(&input_file)?).stdout(File::create(&output_file)?);
     let status = tokio::time::timeout(TIMEOUT, run.status()).await??;
 
     ensure!(status.success(), "{status}");
@@ -125,10 +122,7 @@ sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 
     let seen = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(7), "{seen}");
-    assert!(
-        seen.contains("33 111") && seen.contains("interrupted"),
-        "{seen}"
-    );
+    assert!(seen.contains("33 111") && seen.contains("interrupted"), "{seen}");
     dev.mark_passed();
     Ok(())
 }
@@ -137,10 +131,8 @@ sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 async fn command_stops_when_its_client_is_killed() -> Result<()> {
     let dev = deployed("left").await?;
     let record = dev.shared().join("record");
-    let script = format!(
-        "trap 'echo ended > {0}; exit' TERM; echo begun > {0}; while :; do sleep 0.05; done",
-        record.display()
-    );
+    let script =
+        format!("trap 'echo ended > {0}; exit' TERM; echo begun > {0}; while :; do sleep 0.05; done", record.display());
     let mut run = command(&dev, &["run", "left", "--", "sh", "-c", &script])?.spawn()?;
     let has_written = |word: &'static str| {
         let record = record.clone();
@@ -176,39 +168,19 @@ async fn detached_command_continues_as_a_job() -> Result<()> {
     let dev = deployed("night").await?;
     let home = dev.directory().join("config");
     let set = ["env", "set", "night", "API_KEY"];
-    PmOutput::with_input(&home, &set, "open-sesame-4711")
-        .await?
-        .success()?;
+    PmOutput::with_input(&home, &set, "open-sesame-4711").await?.success()?;
 
     let script = "cat greeting; echo \"|$1|$API_KEY|$PM_INSTANCE_TYPE|\"; exit $2";
-    let start_args = [
-        "run",
-        "night",
-        "--detach",
-        "--",
-        "sh",
-        "-c",
-        script,
-        "sh",
-        "a  b $HOME;",
-    ];
-    let output = dev
-        .pm(&[&start_args[..], &["0"]].concat())
-        .await?
-        .success()?;
+    let start_args = ["run", "night", "--detach", "--", "sh", "-c", script, "sh", "a  b $HOME;"];
+    let output = dev.pm(&[&start_args[..], &["0"]].concat()).await?.success()?;
     assert!(output.stdout.contains("pm job follow"), "{output:?}");
     let ended = || async { runs(&dev, "succeeded").await.ok()?.pop() };
     let job = eventually("it has succeeded", ended).await?;
     let log = dev.pm(&["job", "follow", &job]).await?.success()?;
     let all = format!("{}{}", log.stdout, log.stderr);
-    assert!(
-        all.contains("hello from the package|a  b $HOME;|•••|web|"),
-        "{all}"
-    );
+    assert!(all.contains("hello from the package|a  b $HOME;|•••|web|"), "{all}");
 
-    dev.pm(&[&start_args[..], &["3"]].concat())
-        .await?
-        .success()?;
+    dev.pm(&[&start_args[..], &["3"]].concat()).await?.success()?;
     let ended = || async { runs(&dev, "failed").await.ok()?.pop() };
     let job = eventually("it has failed", ended).await?;
     let printed = dev.pm(&["job", "show", &job]).await?.success()?.stdout;
@@ -247,9 +219,7 @@ async fn attached_command_can_be_listed_and_stopped_from_another_client() -> Res
 
     let output = tokio::time::timeout(TIMEOUT, run.wait_with_output()).await??;
     assert_eq!(output.status.code(), Some(143), "{output:?}");
-    let text = dev
-        .pm(&["run", "watched", "--", "sh", "-c", "exit 4"])
-        .await?;
+    let text = dev.pm(&["run", "watched", "--", "sh", "-c", "exit 4"]).await?;
     assert_eq!(text.code, Some(4));
     let ended = || async { runs(&dev, "failed").await.ok()?.pop() };
     eventually("its end is known", ended).await?;
@@ -263,29 +233,19 @@ async fn exec_sees_the_files_of_the_running_instance() -> Result<()> {
     let launch = "sh -c 'echo changed > greeting; echo mine > /tmp/own; exec python3 -u -m http.server %(port)d'";
     let application = TestApp::command("room", launch)?;
     application.file("greeting", "hello from the package")?;
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", application.argument()?]).await?.success()?;
     let instance = dev.instances("room").await?[0].id.to_string();
 
     let script = "cat greeting /tmp/own; id -un; cat /proc/1/comm; tr '\\0' ' ' < /proc/2/cmdline; echo; echo $PM_INSTANCE $PORT; echo left > /tmp/left; exit 5";
-    let text = dev
-        .pm(&["exec", &instance, "--", "sh", "-c", script])
-        .await?;
+    let text = dev.pm(&["exec", &instance, "--", "sh", "-c", script]).await?;
 
     let port = dev.instances("room").await?[0].port.context("a port")?;
     assert_eq!(text.code, Some(5), "{text:?}");
     let lines: Vec<&str> = text.stdout.lines().collect();
-    assert_eq!(
-        lines[..4],
-        ["changed", "mine", "app", "pm-keeper"],
-        "{text:?}"
-    );
+    assert_eq!(lines[..4], ["changed", "mine", "app", "pm-keeper"], "{text:?}");
     assert!(lines[4].contains("http.server"), "{text:?}");
     assert_eq!(lines[5], format!("{instance} {port}"));
-    let again = dev
-        .pm(&["exec", &instance, "--", "cat", "/tmp/left"])
-        .await?;
+    let again = dev.pm(&["exec", &instance, "--", "cat", "/tmp/left"]).await?;
     assert_eq!(again.success()?.stdout, "left\n");
 
     // It ends with the instance.
@@ -295,10 +255,7 @@ async fn exec_sees_the_files_of_the_running_instance() -> Result<()> {
     dev.pm(&["delete", "room", "--yes"]).await?.success()?;
     let output = tokio::time::timeout(TIMEOUT, run.wait_with_output()).await??;
     assert!(!output.status.success());
-    let gone = dev
-        .pm(&["exec", &instance, "--", "true"])
-        .await?
-        .failure()?;
+    let gone = dev.pm(&["exec", &instance, "--", "true"]).await?.failure()?;
     assert!(gone.stderr.contains("no such instance"), "{gone:?}");
     dev.mark_passed();
     Ok(())
@@ -308,19 +265,16 @@ async fn exec_sees_the_files_of_the_running_instance() -> Result<()> {
 async fn exec_chooses_a_running_instance_by_application_and_type() -> Result<()> {
     let dev = DevProcess::start().await?;
     let mut shop = TestApp::command("shop", "sleep 1000")?;
-    let runtime = json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": "sleep 1000"}});
-    let types = ["mailer", "worker"]
-        .map(|name| json!({"name": name, "runtime": runtime, "standalone": true}));
+    let runtime =
+        json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": {"launch_command": "sleep 1000"}});
+    let types = ["mailer", "worker"].map(|name| json!({"name": name, "runtime": runtime, "standalone": true}));
     shop.set("/instances", json!(types))?;
     dev.pm(&["deploy", shop.argument()?]).await?.success()?;
     let view = dev.application("shop").await?;
     let types = &view.versions[0].instance_types;
     let exec = |flag| ["exec", "shop", flag, "--", "printenv", "PM_INSTANCE"];
 
-    let first = dev
-        .pm(&["exec", "shop", "--", "printenv", "PM_INSTANCE"])
-        .await?
-        .success()?;
+    let first = dev.pm(&["exec", "shop", "--", "printenv", "PM_INSTANCE"]).await?.success()?;
     let worker = dev.pm(&exec("--type=worker")).await?.success()?;
     let unknown = dev.pm(&exec("--type=web")).await?.failure()?;
     dev.pm(&["scale", "shop", "worker=0"]).await?.success()?;
@@ -342,9 +296,7 @@ mod gate {
         let dev = deployed("desk").await?;
         let home = dev.directory().join("config");
         let set = ["env", "set", "desk", "API_KEY"];
-        PmOutput::with_input(&home, &set, "open-sesame-4711")
-            .await?
-            .success()?;
+        PmOutput::with_input(&home, &set, "open-sesame-4711").await?.success()?;
 
         let script = "cat greeting; echo \"|$1|$API_KEY|\"; echo oh $API_KEY >&2; exit 3";
         let words = ["run", "desk", "--", "sh", "-c", script, "sh", "a  b $HOME;"];
@@ -353,18 +305,12 @@ mod gate {
         assert_eq!(output.code, Some(3), "{output:?}");
         // A file gets what the program writes, and people do not see secrets.
         let key = "open-sesame-4711";
-        assert_eq!(
-            output.stdout,
-            format!("hello from the package|a  b $HOME;|{key}|\n")
-        );
+        assert_eq!(output.stdout, format!("hello from the package|a  b $HOME;|{key}|\n"));
         assert_eq!(output.stderr, "oh •••\n");
         let missing = dev.pm(&["run", "desk", "--", "no-such-program"]).await?;
         assert!(missing.failure()?.stderr.contains("no-such-program"));
         let audit = dev.pm(&["audit", "desk"]).await?.success()?.stdout;
-        assert!(
-            audit.contains("ran `sh`") && !audit.contains("$HOME"),
-            "{audit}"
-        );
+        assert!(audit.contains("ran `sh`") && !audit.contains("$HOME"), "{audit}");
         dev.mark_passed();
         Ok(())
     }

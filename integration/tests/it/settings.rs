@@ -49,40 +49,28 @@ async fn settings_change_without_losing_requests_and_roll_back_with_their_releas
     let dev = DevProcess::start().await?;
     let application = TestApp::command("level", "python3 -u server.py %(port)d")?;
     application.file("server.py", SERVER)?;
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", application.argument()?]).await?.success()?;
     let host = DevProcess::host("level");
     let load = dev.load(&host, 4)?;
     load.wait_for(100).await?;
 
     for level in ["one", "two", "three"] {
         let setting = format!("LEVEL={level}");
-        dev.pm(&["env", "set", "level", &setting])
-            .await?
-            .success()?;
+        dev.pm(&["env", "set", "level", &setting]).await?.success()?;
         assert_eq!(dev.get(&host, "/").await?.text(), format!("no key {level}"));
     }
     // One that does not start changes nothing.
-    let failed = dev
-        .pm(&["env", "set", "level", "PYTHONHOME=/nowhere"])
-        .await?;
+    let failed = dev.pm(&["env", "set", "level", "PYTHONHOME=/nowhere"]).await?;
     failed.failure()?;
     let listed = dev.pm(&["env", "list", "level"]).await?.success()?.stdout;
     assert!(!listed.contains("PYTHONHOME"), "{listed}");
     dev.pm(&["release", "rollback", "level"]).await?.success()?;
     assert_eq!(dev.get(&host, "/").await?.text(), "no key two");
-    dev.pm(&["release", "rollback", "level", "r1"])
-        .await?
-        .success()?;
+    dev.pm(&["release", "rollback", "level", "r1"]).await?.success()?;
     assert_eq!(dev.get(&host, "/").await?.text(), "no key no level");
 
     load.stop().await.all_answered()?;
-    let releases: Value = dev
-        .pm(&["release", "list", "level", "--format", "json"])
-        .await?
-        .success()?
-        .json()?;
+    let releases: Value = dev.pm(&["release", "list", "level", "--format", "json"]).await?.success()?.json()?;
     let releases = releases.as_array().context("it is a list")?;
     let last = releases.iter().find(|release| release["number"] == 4);
     let last = last.context("there is the third change")?;
@@ -97,20 +85,13 @@ async fn workspace_secrets_and_references_reach_the_application_and_are_listed()
     let dev = DevProcess::start().await?;
     let home = dev.directory().join("config");
     let arguments = ["workspace", "set", "default", "--secret", "API_KEY"];
-    let shown = PmOutput::with_input(&home, &arguments, SECRET)
-        .await?
-        .success()?
-        .stdout;
+    let shown = PmOutput::with_input(&home, &arguments, SECRET).await?.success()?.stdout;
     assert!(shown.contains("secrets    API_KEY"), "{shown}");
-    dev.pm(&["env", "set", "bot", "LEVEL=${{app.hostname}}"])
-        .await?
-        .success()?;
+    dev.pm(&["env", "set", "bot", "LEVEL=${{app.hostname}}"]).await?.success()?;
     let application = TestApp::command("bot", "python3 -u server.py %(port)d")?;
     application.file("server.py", SERVER)?;
 
-    dev.pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", application.argument()?]).await?.success()?;
 
     let host = DevProcess::host("bot");
     let answer = dev.get(&host, &format!("/hook/{SECRET}")).await?;
@@ -128,13 +109,9 @@ async fn workspace_secrets_and_references_reach_the_application_and_are_listed()
         let is_row = |line: &str| line.starts_with(name) && line.ends_with(source);
         assert!(listed.lines().any(is_row), "{listed}");
     }
-    let unknown = dev
-        .pm(&["env", "set", "bot", "A=${{services.db.url}}"])
-        .await?;
+    let unknown = dev.pm(&["env", "set", "bot", "A=${{services.db.url}}"]).await?;
     assert!(unknown.failure()?.stderr.contains("unknown service `db`"));
-    let removed = dev
-        .pm(&["workspace", "set", "default", "--env", "API_KEY="])
-        .await?;
+    let removed = dev.pm(&["workspace", "set", "default", "--env", "API_KEY="]).await?;
     assert!(!removed.success()?.stdout.contains("API_KEY"));
     dev.mark_passed();
     Ok(())
@@ -149,11 +126,7 @@ mod gate {
         let home = dev.directory().join("config");
         let set = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
         let output = set.await?.success()?;
-        assert!(
-            output.stdout.contains("next deployment"),
-            "{}",
-            output.stdout
-        );
+        assert!(output.stdout.contains("next deployment"), "{}", output.stdout);
         let mut application = TestApp::command("keys", "python3 -u server.py %(port)d")?;
         application.file("server.py", SERVER)?;
         let commands = json!({ "commands": ["echo built with $API_KEY"] });
@@ -162,10 +135,7 @@ mod gate {
         let crons = json!([{ "runspec": "@yearly", "uri": "/" }]);
         application.set("/instances/0/crons", crons)?;
 
-        let deployed = dev
-            .pm(&["deploy", application.argument()?])
-            .await?
-            .success()?;
+        let deployed = dev.pm(&["deploy", application.argument()?]).await?.success()?;
 
         let host = DevProcess::host("keys");
         let answer = dev.get(&host, "/").await?;
@@ -177,10 +147,7 @@ mod gate {
             assert!(!output.contains(SECRET), "{output}");
         }
         let listed = dev.pm(&["env", "list", "keys"]).await?.success()?.stdout;
-        assert!(
-            listed.contains("API_KEY") && !listed.contains(SECRET),
-            "{listed}"
-        );
+        assert!(listed.contains("API_KEY") && !listed.contains(SECRET), "{listed}");
 
         // The same is no change, and a heart that begins anew knows it still.
         let again = PmOutput::with_input(&home, &["env", "set", "keys", "API_KEY"], SECRET);
@@ -196,10 +163,7 @@ mod gate {
         dev.spawn()?;
         dev.ready().await?;
         dev.pm(&["restart", "keys"]).await?.success()?;
-        assert_eq!(
-            dev.get(&host, "/").await?.text(),
-            format!("{SECRET} no level")
-        );
+        assert_eq!(dev.get(&host, "/").await?.text(), format!("{SECRET} no level"));
         dev.mark_passed();
         Ok(())
     }

@@ -26,12 +26,7 @@ instances:
 
 pub(crate) async fn git(directory: &Path, arguments: &[&str]) -> Result<()> {
     let mut command = Command::new("git");
-    command.args([
-        "-c",
-        "user.name=Clerk",
-        "-c",
-        "user.email=clerk@example.com",
-    ]);
+    command.args(["-c", "user.name=Clerk", "-c", "user.email=clerk@example.com"]);
     command.arg("-C").arg(directory).args(arguments);
     let output = command.output().await?;
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -73,13 +68,9 @@ async fn git_repository_is_deployed_from_its_url() -> Result<()> {
     fs::write(directory.join("site/index.html"), "second")?;
     commit(&directory, "Begin the sale").await?;
     git(&directory, &["switch", "--quiet", "main"]).await?;
-    dev.pm(&["deploy", &address, "--branch", "sale"])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", &address, "--branch", "sale"]).await?.success()?;
     assert_eq!(body(&dev, "shop").await?, "second");
-    dev.pm(&["deploy", &address, "--commit", "main"])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", &address, "--commit", "main"]).await?.success()?;
     assert_eq!(body(&dev, "shop").await?, "first");
     let absent = format!("{address}-absent");
     let refused = dev.pm(&["deploy", &absent]).await?.failure()?.stderr;
@@ -89,11 +80,7 @@ async fn git_repository_is_deployed_from_its_url() -> Result<()> {
 }
 
 /// What a push says, and whether it was taken.
-pub(crate) async fn push(
-    dev: &DevProcess,
-    directory: &Path,
-    arguments: &[&str],
-) -> Result<(bool, String)> {
+pub(crate) async fn push(dev: &DevProcess, directory: &Path, arguments: &[&str]) -> Result<(bool, String)> {
     let mut command = Command::new("git");
     command.arg("-C").arg(directory).arg("push").args(arguments);
     command.env("XDG_CONFIG_HOME", dev.directory().join("config"));
@@ -108,11 +95,7 @@ async fn deploying_an_archive_deploys_its_contents() -> Result<()> {
     let directory = repository(&dev).await?;
     let archive = dev.directory().join("shop-1.0.tar.gz");
     let path = archive.display().to_string();
-    git(
-        &directory,
-        &["archive", "--prefix=shop-1.0/", "--output", &path, "HEAD"],
-    )
-    .await?;
+    git(&directory, &["archive", "--prefix=shop-1.0/", "--output", &path, "HEAD"]).await?;
 
     dev.pm(&["deploy", &path]).await?.success()?;
 
@@ -125,17 +108,12 @@ async fn deploying_an_archive_deploys_its_contents() -> Result<()> {
 async fn next_stage_gets_the_identical_package() -> Result<()> {
     let dev = DevProcess::start().await?;
     let directory = repository(&dev).await?;
-    dev.pm(&["deploy", &directory.display().to_string()])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", &directory.display().to_string()]).await?.success()?;
     dev.pm(&["workspace", "create", "live"]).await?.success()?;
     let setting = ["env", "set", "--workspace", "live", "shop", "PLACE=live"];
     dev.pm(&setting).await?.success()?;
 
-    let promoted = dev
-        .pm(&["promote", "shop", "--to", "live"])
-        .await?
-        .success()?;
+    let promoted = dev.pm(&["promote", "shop", "--to", "live"]).await?.success()?;
 
     assert!(!promoted.stderr.contains("Built"), "{}", promoted.stderr);
     let read = async |workspace: &str, path: &str| {
@@ -149,15 +127,8 @@ async fn next_stage_gets_the_identical_package() -> Result<()> {
     let list = ["version", "list", "--workspace", "live", "shop"];
     let listed = dev.pm(&list).await?.success()?.stdout;
     listed.find("Open the shop").context("its commit")?;
-    let refused = dev
-        .pm(&["promote", "shop", "--to", "moon"])
-        .await?
-        .failure()?;
-    assert!(
-        refused.stderr.contains("there is no workspace `moon`"),
-        "{}",
-        refused.stderr
-    );
+    let refused = dev.pm(&["promote", "shop", "--to", "moon"]).await?.failure()?;
+    assert!(refused.stderr.contains("there is no workspace `moon`"), "{}", refused.stderr);
     dev.mark_passed();
     Ok(())
 }
@@ -170,10 +141,7 @@ async fn mercurial_repository_is_deployed_from_its_url() -> Result<()> {
     fs::create_dir_all(directory.join("site"))?;
     fs::write(directory.join("manifest.yml"), MANIFEST)?;
     fs::write(directory.join("site/index.html"), "first")?;
-    for arguments in [
-        &["init"][..],
-        &["commit", "--addremove", "--message", "Open the shop"],
-    ] {
+    for arguments in [&["init"][..], &["commit", "--addremove", "--message", "Open the shop"]] {
         let mut hg = Command::new("hg");
         hg.arg("--cwd").arg(&directory).args(arguments);
         assert!(hg.env("HGUSER", "Clerk").status().await?.success());
@@ -183,11 +151,7 @@ async fn mercurial_repository_is_deployed_from_its_url() -> Result<()> {
     dev.pm(&["deploy", &address]).await?.success()?;
 
     assert_eq!(body(&dev, "shop").await?, "first");
-    let listed = dev
-        .pm(&["version", "list", "shop"])
-        .await?
-        .success()?
-        .stdout;
+    let listed = dev.pm(&["version", "list", "shop"]).await?.success()?.stdout;
     assert!(listed.contains("Open the shop"), "{listed}");
     let again = dev.pm(&["deploy", &address]).await?.success()?.stdout;
     assert!(again.contains("Nothing has changed"), "{again}");
@@ -245,10 +209,7 @@ mod gate {
         anyhow::ensure!(add.status().await?.success(), "no remote was added");
 
         let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-        assert!(
-            accepted && output.contains("Switched the traffic"),
-            "{output}"
-        );
+        assert!(accepted && output.contains("Switched the traffic"), "{output}");
         assert_eq!(body(&dev, "shop").await?, "first");
 
         let broken = MANIFEST.replace("date +%s%N > site/built", "echo no luck; false");
@@ -262,17 +223,9 @@ mod gate {
         // Another history in its place, which git only pushes by force.
         fs::write(directory.join("manifest.yml"), MANIFEST)?;
         git(&directory, &["add", "--all"]).await?;
-        git(
-            &directory,
-            &["commit", "--quiet", "--amend", "--message", "Mend it"],
-        )
-        .await?;
+        git(&directory, &["commit", "--quiet", "--amend", "--message", "Mend it"]).await?;
         git(&directory, &["reset", "--quiet", "--soft", "HEAD~1"]).await?;
-        git(
-            &directory,
-            &["commit", "--quiet", "--amend", "--message", "Begin anew"],
-        )
-        .await?;
+        git(&directory, &["commit", "--quiet", "--amend", "--message", "Begin anew"]).await?;
         let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
         assert!(!accepted && output.contains("rejected"), "{output}");
         let (accepted, output) = push(&dev, &directory, &["--force", "paasmaker", "main"]).await?;
@@ -281,10 +234,7 @@ mod gate {
         git(&directory, &["tag", "--annotate", "v1", "--message", "One"]).await?;
         let both = ["--follow-tags", "paasmaker", "main", "main:idea"];
         let (_, output) = push(&dev, &directory, &both).await?;
-        assert!(
-            output.contains("does not deploy the branch `idea`"),
-            "{output}"
-        );
+        assert!(output.contains("does not deploy the branch `idea`"), "{output}");
         assert!(output.contains("* [new tag]"), "{output}");
 
         // A colleague has deployed something that this repository does not know.
@@ -293,16 +243,11 @@ mod gate {
         git(dev.directory(), &["clone", "--quiet", &from, "other"]).await?;
         fs::write(other.join("site/index.html"), "third")?;
         commit(&other, "Paint it").await?;
-        dev.pm(&["deploy", &other.display().to_string()])
-            .await?
-            .success()?;
+        dev.pm(&["deploy", &other.display().to_string()]).await?.success()?;
         fs::write(directory.join("site/index.html"), "fourth")?;
         commit(&directory, "Sweep it").await?;
         let (accepted, output) = push(&dev, &directory, &["paasmaker", "main"]).await?;
-        assert!(
-            !accepted && output.contains("Paint it (by Clerk)"),
-            "{output}"
-        );
+        assert!(!accepted && output.contains("Paint it (by Clerk)"), "{output}");
         let replace = ["--push-option=replace", "paasmaker", "main"];
         let (accepted, output) = push(&dev, &directory, &replace).await?;
         assert!(accepted, "{output}");

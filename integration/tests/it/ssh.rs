@@ -56,10 +56,7 @@ impl SshCluster {
     async fn open() -> Result<Self> {
         let ports = PortRange::take()?;
         let port = *ports.ports().start();
-        let options = DevOptions {
-            ssh_port: Some(port),
-            ..DevOptions::default()
-        };
+        let options = DevOptions { ssh_port: Some(port), ..DevOptions::default() };
         let dev = DevProcess::start_with(options).await?;
         let config = format!(
             "Host *\nHostName 127.0.0.1\nPort {port}\nUser pm\nBatchMode yes\nLogLevel error\nIdentitiesOnly yes\n\
@@ -78,14 +75,9 @@ impl SshCluster {
     async fn try_run(&self, line: &str) -> Result<PmOutput> {
         let (directory, mut command) = (self.dev.directory(), Command::new("bash"));
         let ssh = format!("ssh -F {}/ssh_config", directory.display());
-        command
-            .env("XDG_CONFIG_HOME", self.dev.config_home())
-            .env("GIT_SSH_COMMAND", &ssh);
+        command.env("XDG_CONFIG_HOME", self.dev.config_home()).env("GIT_SSH_COMMAND", &ssh);
         let program = pm_program()?;
-        let prelude = format!(
-            r#"pm() {{ '{}' "$@"; }}; ssh() {{ command {ssh} "$@"; }}"#,
-            program.display()
-        );
+        let prelude = format!(r#"pm() {{ '{}' "$@"; }}; ssh() {{ command {ssh} "$@"; }}"#, program.display());
         typed(command, directory, &format!("{prelude}\n{line}")).await
     }
 
@@ -102,10 +94,7 @@ impl SshCluster {
 
     async fn assert_refused(&self, line: &str, reason: &str) -> Result<()> {
         let output = self.try_run(line).await?;
-        ensure!(
-            output.code != Some(0) && output.stderr.contains(reason),
-            "{line}: {output:?}"
-        );
+        ensure!(output.code != Some(0) && output.stderr.contains(reason), "{line}: {output:?}");
         Ok(())
     }
 
@@ -126,12 +115,8 @@ async fn projects_are_created_and_checked_over_ssh() -> Result<()> {
     require(&[need::SSH]);
     let cluster = SshCluster::open().await?;
 
-    cluster
-        .run("ssh ada new shop --from django | tar xf -")
-        .await?;
-    cluster
-        .run("mkdir plain; echo hello >plain/index.html; ln -s $PWD/shop outside")
-        .await?;
+    cluster.run("ssh ada new shop --from django | tar xf -").await?;
+    cluster.run("mkdir plain; echo hello >plain/index.html; ln -s $PWD/shop outside").await?;
 
     for line in [
         "tar cz shop | ssh ada validate",
@@ -160,9 +145,7 @@ async fn variables_are_set_and_pulled_over_ssh() -> Result<()> {
     let cluster = SshCluster::open().await?;
     deploy(&cluster.dev, &application("shop", POSTGRES, "true")?).await?;
 
-    let set = cluster
-        .run(r#"ssh ada env set shop 'LOST=a\hush' "KEPT='b\c'" 2>&1"#)
-        .await?;
+    let set = cluster.run(r#"ssh ada env set shop 'LOST=a\hush' "KEPT='b\c'" 2>&1"#).await?;
     let pulled = cluster.try_run("ssh ada env pull shop").await?.success()?;
 
     ensure!(set.contains("from the value of `LOST`"), "{set}");
@@ -198,61 +181,28 @@ async fn ssh_key_grants_only_the_permissions_of_its_user() -> Result<()> {
     for name in ["shop", "payroll"] {
         deploy(&cluster.dev, &application(name, POSTGRES, "true")?).await?;
     }
-    cluster
-        .assert_refused("ssh laura status", "Permission denied")
-        .await?;
-    cluster
-        .assert_refused("pm user key add laura --user ada", "private key")
-        .await?;
-    cluster
-        .run("pm user invite laura --app shop; ssh ada user key add - --user laura <laura.pub")
-        .await?;
+    cluster.assert_refused("ssh laura status", "Permission denied").await?;
+    cluster.assert_refused("pm user key add laura --user ada", "private key").await?;
+    cluster.run("pm user invite laura --app shop; ssh ada user key add - --user laura <laura.pub").await?;
 
-    cluster.run("echo 'create table t (a text); insert into t values ($$kept$$);' | ssh laura service import shop").await?;
     cluster
-        .prints("ssh laura service export shop", "kept")
+        .run("echo 'create table t (a text); insert into t values ($$kept$$);' | ssh laura service import shop")
         .await?;
-    cluster
-        .prints("echo 'table t;' | ssh laura service shell shop", "kept")
-        .await?;
+    cluster.prints("ssh laura service export shop", "kept").await?;
+    cluster.prints("echo 'table t;' | ssh laura service shell shop", "kept").await?;
     let query = cluster.query("laura", "shop", "table t");
     cluster.prints(&query, "kept").await?;
 
-    ensure!(
-        !cluster
-            .run("ssh laura status; ssh laura service list")
-            .await?
-            .contains("payroll")
-    );
-    ensure!(
-        !cluster
-            .run("ssh laura user key list")
-            .await?
-            .contains("ada")
-    );
+    ensure!(!cluster.run("ssh laura status; ssh laura service list").await?.contains("payroll"));
+    ensure!(!cluster.run("ssh laura user key list").await?.contains("ada"));
     let api = cluster.dev.api()?.trim_start_matches("http://");
     for (line, reason) in [
-        (
-            "ssh laura service export payroll".to_owned(),
-            "no application",
-        ),
+        ("ssh laura service export payroll".to_owned(), "no application"),
         ("ssh laura run payroll -- true".to_owned(), "no application"),
-        (
-            "ssh laura user key add - --user ada <laura.pub".to_owned(),
-            "ask an administrator",
-        ),
-        (
-            cluster.query("laura", "payroll", "select 1"),
-            "administratively prohibited",
-        ),
-        (
-            format!("ssh laura -v -W {api}"),
-            "administratively prohibited",
-        ),
-        (
-            format!("ssh laura -N -o ExitOnForwardFailure=yes -R 0:{api}"),
-            "forwarding failed",
-        ),
+        ("ssh laura user key add - --user ada <laura.pub".to_owned(), "ask an administrator"),
+        (cluster.query("laura", "payroll", "select 1"), "administratively prohibited"),
+        (format!("ssh laura -v -W {api}"), "administratively prohibited"),
+        (format!("ssh laura -N -o ExitOnForwardFailure=yes -R 0:{api}"), "forwarding failed"),
         ("ssh laura -s sftp".to_owned(), "subsystem request failed"),
     ] {
         cluster.assert_refused(&line, reason).await?;
@@ -268,24 +218,15 @@ async fn ssh_key_of_an_administrator_cannot_destroy_a_protected_application() ->
     let cluster = SshCluster::open().await?;
     deploy(&cluster.dev, &application("shop", POSTGRES, "true")?).await?;
     let query = |sql| cluster.query("ada", "shop", sql);
-    cluster
-        .run(&query("create table t as select $$kept$$"))
-        .await?;
+    cluster.run(&query("create table t as select $$kept$$")).await?;
     protect(&cluster.dev, "shop").await?;
 
     cluster.run(&query("drop table t")).await?;
     for line in ["ssh ada delete shop --yes", "ssh ada protect shop --off"] {
         cluster.assert_refused(line, "/approvals/").await?;
     }
-    cluster
-        .assert_refused(
-            "ssh ada protect --approver ada --data-dir data",
-            "which a session does not have",
-        )
-        .await?;
-    cluster
-        .run("ssh ada protect shop --restore 1 --yes")
-        .await?;
+    cluster.assert_refused("ssh ada protect --approver ada --data-dir data", "which a session does not have").await?;
+    cluster.run("ssh ada protect shop --restore 1 --yes").await?;
 
     cluster.prints(&query("table t"), "kept").await?;
     cluster.dev.mark_passed();
@@ -294,27 +235,15 @@ async fn ssh_key_of_an_administrator_cannot_destroy_a_protected_application() ->
 
 async fn access_is_revoked(cluster: &SshCluster) -> Result<()> {
     cluster.run("pm user role laura viewer --app shop").await?;
-    cluster
-        .assert_refused(
-            &cluster.query("laura", "shop", "select 1"),
-            "administratively prohibited",
-        )
-        .await?;
-    cluster
-        .assert_refused(
-            "echo x | ssh laura deploy shop",
-            "needs the role `developer`",
-        )
-        .await?;
+    cluster.assert_refused(&cluster.query("laura", "shop", "select 1"), "administratively prohibited").await?;
+    cluster.assert_refused("echo x | ssh laura deploy shop", "needs the role `developer`").await?;
 
     let removal = r#"ssh laura -v logs shop --follow >/dev/null 2>following &
         until grep -qs 'Sending command' following; do kill -0 $!; done
         pm user key remove $(pm user key list | awk '$2 == "laura" { print $1 }')
         ! wait $!"#;
     cluster.run(removal).await?;
-    cluster
-        .assert_refused("ssh laura status", "Permission denied")
-        .await
+    cluster.assert_refused("ssh laura status", "Permission denied").await
 }
 
 /// Ends the input of a session like an agent that dies: together with its other streams.
@@ -323,10 +252,7 @@ async fn truncated_input_changes_nothing(cluster: &SshCluster) -> Result<()> {
     let (reader, errors) = std::io::pipe()?;
     drop(reader);
     let mut session = Command::new(pm_program()?);
-    session
-        .arg0("/run/paasmaker/pm")
-        .arg(SESSION_VERB)
-        .stderr(errors);
+    session.arg0("/run/paasmaker/pm").arg(SESSION_VERB).stderr(errors);
     session.env("XDG_CONFIG_HOME", cluster.dev.config_home());
     session.env(SESSION_COMMAND, "env import site -");
     session.stdin(fs::File::open(cluster.dev.directory().join("half"))?);
@@ -346,41 +272,27 @@ mod gate {
         require(&[need::SSH]);
         let cluster = SshCluster::open().await?;
         let site = TestApp::site("site", "first")?;
-        let git = format!(
-            "git -C '{}' -c user.name=Ada -c user.email=ada@example.test",
-            site.argument()?
-        );
+        let git = format!("git -C '{}' -c user.name=Ada -c user.email=ada@example.test", site.argument()?);
 
-        cluster.run(&format!("{git} init -qb main; {git} add .; {git} commit -qm one; {git} archive HEAD | ssh ada deploy site")).await?;
+        cluster
+            .run(&format!(
+                "{git} init -qb main; {git} add .; {git} commit -qm one; {git} archive HEAD | ssh ada deploy site"
+            ))
+            .await?;
         ensure!(body(&cluster.dev, "site").await? == "first");
         site.file("site/index.html", "second")?;
-        cluster
-            .run(&format!("{git} commit -qam two; {git} push ada:site main"))
-            .await?;
+        cluster.run(&format!("{git} commit -qam two; {git} push ada:site main")).await?;
         ensure!(body(&cluster.dev, "site").await? == "second");
 
         let bytes = "head -c 20M /dev/urandom >noise; ssh ada run site -- cat <noise | cmp - noise";
         cluster.run(bytes).await?;
-        let failed = cluster
-            .try_run(r#"ssh ada "run site -- sh -c 'echo \$0 >&2; exit 7' 'a b;c'""#)
-            .await?;
-        ensure!(
-            (failed.code, failed.stderr.trim()) == (Some(7), "a b;c"),
-            "{failed:?}"
-        );
-        let terminal = cluster
-            .run("echo 'echo $((6 * 7)); exit' | ssh -tt ada run site -- sh")
-            .await?;
+        let failed = cluster.try_run(r#"ssh ada "run site -- sh -c 'echo \$0 >&2; exit 7' 'a b;c'""#).await?;
+        ensure!((failed.code, failed.stderr.trim()) == (Some(7), "a b;c"), "{failed:?}");
+        let terminal = cluster.run("echo 'echo $((6 * 7)); exit' | ssh -tt ada run site -- sh").await?;
         ensure!(terminal.contains("42"), "{terminal}");
-        cluster
-            .run("ssh -tt ada run site -- test -t 0 -a -t 1")
-            .await?;
-        cluster
-            .run("echo hush | ssh ada env set site TOKEN; ssh ada cert authority cluster")
-            .await?;
-        cluster
-            .run("echo COLOR=blue | ssh ada env import site -; ssh ada scale site web=2")
-            .await?;
+        cluster.run("ssh -tt ada run site -- test -t 0 -a -t 1").await?;
+        cluster.run("echo hush | ssh ada env set site TOKEN; ssh ada cert authority cluster").await?;
+        cluster.run("echo COLOR=blue | ssh ada env import site -; ssh ada scale site web=2").await?;
         cluster.prints("ssh ada pm env list site", "COLOR").await?;
         cluster.prints("ssh ada", "Usage: pm").await?;
         for verb in VERBS {
@@ -391,16 +303,10 @@ mod gate {
 
         let data = cluster.dev.data().join("secrets.json");
         for (line, reason) in [
-            (
-                format!("ssh ada env import site {}", data.display()),
-                "could not read",
-            ),
+            (format!("ssh ada env import site {}", data.display()), "could not read"),
             ("ssh ada agent".to_owned(), "which a session does not have"),
             ("ssh ada shim".to_owned(), "unrecognized subcommand"),
-            (
-                "ssh ada cluster backup file.tar".to_owned(),
-                "would be deleted",
-            ),
+            ("ssh ada cluster backup file.tar".to_owned(), "would be deleted"),
             ("ssh ada deploy site".to_owned(), "there is none"),
             ("ssh ada delete site".to_owned(), "not a terminal"),
         ] {

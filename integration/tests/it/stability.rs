@@ -8,10 +8,7 @@ async fn requests_and_restarts_continue_without_a_pacemaker() -> Result<()> {
     let mut cluster = Cluster::start().await?;
     let mut application = TestApp::server("steady", "body")?;
     application.set("/instances/0/quantity", 2.into())?;
-    cluster
-        .pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    cluster.pm(&["deploy", application.argument()?]).await?.success()?;
     let host = DevProcess::host("steady");
     let load = cluster.load(&host, 2);
     load.wait_for(100).await?;
@@ -22,17 +19,14 @@ async fn requests_and_restarts_continue_without_a_pacemaker() -> Result<()> {
     // One instance ends; the request that ended it is answered by nobody.
     let ended = cluster.get(&host, "/instance").await?.text();
     cluster.get(&host, "/exit").await.ok();
-    eventually(
-        "all instances answer, one of them newly started",
-        || async {
-            let mut seen = std::collections::BTreeSet::new();
-            for _ in 0..20 {
-                let answer = cluster.get(&host, "/instance").await.ok()?;
-                seen.insert(answer.text());
-            }
-            (seen.len() == 2).then_some(())
-        },
-    )
+    eventually("all instances answer, one of them newly started", || async {
+        let mut seen = std::collections::BTreeSet::new();
+        for _ in 0..20 {
+            let answer = cluster.get(&host, "/instance").await.ok()?;
+            seen.insert(answer.text());
+        }
+        (seen.len() == 2).then_some(())
+    })
     .await?;
 
     // Heart and router restart too, and still nobody has told them anything.
@@ -48,10 +42,7 @@ async fn requests_and_restarts_continue_without_a_pacemaker() -> Result<()> {
     cluster.start_pacemaker().await?;
     application.file("body.txt", "after")?;
     eventually("change is possible again", || async {
-        let output = cluster
-            .pm(&["deploy", application.argument().ok()?])
-            .await
-            .ok()?;
+        let output = cluster.pm(&["deploy", application.argument().ok()?]).await.ok()?;
         output.success().ok()
     })
     .await?;

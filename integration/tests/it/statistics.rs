@@ -1,9 +1,7 @@
 //! What an application does is seen from every machine, by those who may, also after machines were lost.
 
 use anyhow::{Context as _, Result, ensure};
-use common::api::statistics::{
-    APPLICATIONS, NODES, Point, SeriesGrouping, Statistics, StatisticsQuery,
-};
+use common::api::statistics::{APPLICATIONS, NODES, Point, SeriesGrouping, Statistics, StatisticsQuery};
 use common::api::tokens::{CREATE, CreateToken};
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -15,12 +13,8 @@ const APPLICATION: &str = "shop";
 /// Requests that are answered with 503.
 const ERRORS: u64 = 7;
 /// Whole minutes, which nodes keep on disk.
-const MINUTES: StatisticsQuery = StatisticsQuery {
-    application: None,
-    last: Some(1200),
-    step: Some(60),
-    by: Some(SeriesGrouping::Instance),
-};
+const MINUTES: StatisticsQuery =
+    StatisticsQuery { application: None, last: Some(1200), step: Some(60), by: Some(SeriesGrouping::Instance) };
 
 /// What a pacemaker says of each instance.
 async fn fetch(client: &Client) -> Result<Statistics, Error> {
@@ -33,20 +27,13 @@ fn points(statistics: &Statistics) -> impl Iterator<Item = &Point> {
 
 /// Waits until a machine's pacemaker reports all errors, and these nodes as silent. A pacemaker reuses its last answer
 /// for some seconds.
-async fn wait_reported(
-    cluster: &NamespaceCluster,
-    machine: u8,
-    silent: &[NodeId],
-) -> Result<Statistics> {
+async fn wait_reported(cluster: &NamespaceCluster, machine: u8, silent: &[NodeId]) -> Result<Statistics> {
     let client = cluster.client_of(machine)?;
-    eventually(
-        &format!("machine {machine} tells of the errors"),
-        || async {
-            let statistics = fetch(&client).await.ok()?;
-            let errors: u64 = points(&statistics).map(|point| point.errors).sum();
-            (errors == ERRORS && statistics.silent == silent).then_some(statistics)
-        },
-    )
+    eventually(&format!("machine {machine} tells of the errors"), || async {
+        let statistics = fetch(&client).await.ok()?;
+        let errors: u64 = points(&statistics).map(|point| point.errors).sum();
+        (errors == ERRORS && statistics.silent == silent).then_some(statistics)
+    })
     .await
 }
 

@@ -25,10 +25,8 @@ pub(crate) fn processes_of(directory: &Path) -> BTreeSet<u32> {
     let temporary = std::env::temp_dir();
     let needle = directory.strip_prefix(&temporary).unwrap_or(directory);
     let needle = needle.as_os_str().as_encoded_bytes();
-    let mentions = |path: String| {
-        std::fs::read(path)
-            .is_ok_and(|bytes| bytes.windows(needle.len()).any(|part| part == needle))
-    };
+    let mentions =
+        |path: String| std::fs::read(path).is_ok_and(|bytes| bytes.windows(needle.len()).any(|part| part == needle));
     let is_dev = |pid: u32| {
         std::fs::read(format!("/proc/{pid}/cmdline"))
             .is_ok_and(|bytes| bytes.split(|byte| *byte == 0).nth(1) == Some(b"dev"))
@@ -46,45 +44,27 @@ pub(crate) fn processes_of(directory: &Path) -> BTreeSet<u32> {
 
 /// True while a process with this id exists and is not a zombie.
 pub(crate) fn is_alive(pid: u32) -> bool {
-    std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
-        !stat
-            .rsplit(')')
-            .next()
-            .unwrap_or_default()
-            .starts_with(" Z")
-    })
+    std::fs::read_to_string(format!("/proc/{pid}/stat"))
+        .is_ok_and(|stat| !stat.rsplit(')').next().unwrap_or_default().starts_with(" Z"))
 }
 
 /// Writes `certificate.pem`, a self-signed certificate for `localhost`, and its `key.pem`.
 pub(crate) fn write_certificate(directory: &Path) -> Result<()> {
     let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
     std::fs::write(directory.join("certificate.pem"), generated.cert.pem())?;
-    std::fs::write(
-        directory.join("key.pem"),
-        generated.signing_key.serialize_pem(),
-    )?;
+    std::fs::write(directory.join("key.pem"), generated.signing_key.serialize_pem())?;
     Ok(())
 }
 
 /// Runs a command line as a user types it, in `directory`. `command` is `bash`, or starts it with further arguments.
 pub(crate) async fn typed(mut command: Command, directory: &Path, line: &str) -> Result<PmOutput> {
-    command
-        .args(["-euo", "pipefail", "-c", line])
-        .current_dir(directory);
+    command.args(["-euo", "pipefail", "-c", line]).current_dir(directory);
     command.stdin(Stdio::null()).kill_on_drop(true);
-    let mut child = command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()?;
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let mut pipes = (child.stdout.take().zip(child.stderr.take())).context("bash has no pipes")?;
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
-    let finished = async {
-        tokio::try_join!(
-            child.wait(),
-            pipes.0.read_to_end(&mut stdout),
-            pipes.1.read_to_end(&mut stderr)
-        )
-    };
+    let finished =
+        async { tokio::try_join!(child.wait(), pipes.0.read_to_end(&mut stdout), pipes.1.read_to_end(&mut stderr)) };
     // `pm up` installs hundreds of packages, which takes over six minutes next to five other tests.
     let finished = tokio::time::timeout(default_timeout() * 8, finished).await;
     let (status, ..) = finished.with_context(|| {
@@ -94,9 +74,5 @@ pub(crate) async fn typed(mut command: Command, directory: &Path, line: &str) ->
 {printed}"
         )
     })??;
-    Ok(PmOutput::from(Output {
-        status,
-        stdout,
-        stderr,
-    }))
+    Ok(PmOutput::from(Output { status, stdout, stderr }))
 }

@@ -46,13 +46,7 @@ async fn boot(disk: &Path) -> Result<String> {
     let mut kernel = Command::new("linux.uml");
     kernel
         .arg(format!("ubd0={}", disk.display()))
-        .args([
-            "mem=1G",
-            "root=/dev/ubda",
-            "rw",
-            "con=null",
-            "con0=null,fd:1",
-        ])
+        .args(["mem=1G", "root=/dev/ubda", "rw", "con=null", "con0=null,fd:1"])
         // It keeps its memory in a file, for which a disk is too slow.
         .env("TMPDIR", "/dev/shm")
         // It signals its whole process group when it ends.
@@ -77,11 +71,7 @@ mod soak {
         let second = boot(&disk).await?;
 
         ensure!(first.contains("the same process runs"), "{first}");
-        for expected in [
-            "got USR1, and the network is up",
-            "exited with code 0",
-            "restarts: 0",
-        ] {
+        for expected in ["got USR1, and the network is up", "exited with code 0", "restarts: 0"] {
             ensure!(second.contains(expected), "{expected}: {second}");
         }
         Ok(())

@@ -12,28 +12,15 @@ use crate::sources::{commit, git};
 /// Runs `pm app new` in the test's directory, and returns the project.
 async fn new(dev: &DevProcess, name: &str, arguments: &[&str]) -> Result<String> {
     let mut command = tokio::process::Command::new(pm_program()?);
-    let output = command
-        .args(["new", name, "--from"])
-        .args(arguments)
-        .current_dir(dev.directory())
-        .output()
-        .await?;
-    ensure!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let output = command.args(["new", name, "--from"]).args(arguments).current_dir(dev.directory()).output().await?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(dev.directory().join(name).to_string_lossy().into_owned())
 }
 
 fn count_files(directory: &Path) -> Result<usize> {
     let entries = fs::read_dir(directory)?.map(|entry| {
         let path = entry?.path();
-        if path.is_dir() {
-            count_files(&path)
-        } else {
-            Ok(1)
-        }
+        if path.is_dir() { count_files(&path) } else { Ok(1) }
     });
     entries.sum()
 }
@@ -43,29 +30,15 @@ async fn the_first_deployment_of_each_included_template_works() -> Result<()> {
     require(&[need::POSTGRES, need::NPM, need::VENV]);
     let dev = DevProcess::start().await?;
     for template in ["static", "django", "express"] {
-        let project = new(
-            &dev,
-            template,
-            &[template, "--set", "title=Tea & {{ cake }}"],
-        )
-        .await?;
-        let original = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("../cli/client/templates")
-            .join(template);
-        assert_eq!(
-            count_files(Path::new(&project))? + 1,
-            count_files(&original)?,
-            "{template} includes all its files"
-        );
+        let project = new(&dev, template, &[template, "--set", "title=Tea & {{ cake }}"]).await?;
+        let original = Path::new(env!("CARGO_MANIFEST_DIR")).join("../cli/client/templates").join(template);
+        assert_eq!(count_files(Path::new(&project))? + 1, count_files(&original)?, "{template} includes all its files");
 
         dev.pm(&["deploy", &project]).await?.success()?;
 
         let host = DevProcess::host(template);
         let page = dev.get(&host, "/").await?.text();
-        assert!(
-            page.contains("<title>Tea &#38; &#123;&#123; cake &#125;&#125;</title>"),
-            "{page}"
-        );
+        assert!(page.contains("<title>Tea &#38; &#123;&#123; cake &#125;&#125;</title>"), "{page}");
         assert_eq!(dev.get(&host, "/static/site.css").await?.status, 200);
     }
     dev.mark_passed();
@@ -79,28 +52,16 @@ mod gate {
     async fn any_repository_is_a_template_and_runs_under_another_name() -> Result<()> {
         let dev = DevProcess::start().await?;
         let site = TestApp::site("site", "{{pm:greeting}}")?;
-        site.file(
-            "template.yml",
-            "questions:\r\n  - {name: greeting, default: 'Hello, {{pm:name}}'}\r\n",
-        )?;
-        git(
-            site.path(),
-            &["init", "--quiet", "--initial-branch", "main"],
-        )
-        .await?;
+        site.file("template.yml", "questions:\r\n  - {name: greeting, default: 'Hello, {{pm:name}}'}\r\n")?;
+        git(site.path(), &["init", "--quiet", "--initial-branch", "main"]).await?;
         commit(site.path(), "Start").await?;
 
         let project = new(&dev, "mine", &[&format!("file://{}", site.argument()?)]).await?;
         dev.pm(&["deploy", &project]).await?.success()?;
-        dev.pm(&["deploy", &project, "--as", "other"])
-            .await?
-            .success()?;
+        dev.pm(&["deploy", &project, "--as", "other"]).await?.success()?;
 
         for name in ["mine", "other"] {
-            assert_eq!(
-                dev.get(&DevProcess::host(name), "/").await?.text(),
-                "Hello, mine"
-            );
+            assert_eq!(dev.get(&DevProcess::host(name), "/").await?.text(), "Hello, mine");
         }
         assert!(!Path::new(&project).join(".git").exists());
         assert!(new(&dev, "mine", &["static"]).await.is_err());

@@ -37,11 +37,7 @@ impl Workbench {
             program,
             ..DevOptions::default()
         };
-        Ok(Self {
-            dev: DevProcess::start_with(options).await?,
-            mirror,
-            projects: tempfile::tempdir()?,
-        })
+        Ok(Self { dev: DevProcess::start_with(options).await?, mirror, projects: tempfile::tempdir()? })
     }
 
     /// Runs each of these functions of `steps.sh`.
@@ -56,15 +52,8 @@ impl Workbench {
                 .env("HOST", DevProcess::host("NAME"))
                 .env("DATA", self.dev.data());
             let started = std::time::Instant::now();
-            let output = typed(bash, self.projects.path(), &format!(". {script}; {step}"))
-                .await?
-                .success()?;
-            println!(
-                "--- {step}: {:?}\n{}{}",
-                started.elapsed(),
-                output.stderr,
-                output.stdout
-            );
+            let output = typed(bash, self.projects.path(), &format!(". {script}; {step}")).await?.success()?;
+            println!("--- {step}: {:?}\n{}{}", started.elapsed(), output.stderr, output.stdout);
         }
         Ok(())
     }
@@ -74,11 +63,7 @@ impl Workbench {
 async fn application_keeps_its_versions_until_someone_asks() -> Result<()> {
     let mut bench = Workbench::start().await?;
 
-    bench
-        .run(
-            "lock_file_raises_node pnpm_project_starts versions_stay update_takes_the_newest_patch",
-        )
-        .await?;
+    bench.run("lock_file_raises_node pnpm_project_starts versions_stay update_takes_the_newest_patch").await?;
     bench.mirror.stop().await?;
     bench.run("everything_works_offline").await?;
 
@@ -90,9 +75,7 @@ async fn application_keeps_its_versions_until_someone_asks() -> Result<()> {
 async fn application_keeps_the_programs_of_the_nodes_until_it_is_moved() -> Result<()> {
     let mut bench = Workbench::start().await?;
 
-    bench
-        .run("manifest_uses_the_node_first move_to_a_toolchain unknown_version_is_refused")
-        .await?;
+    bench.run("manifest_uses_the_node_first move_to_a_toolchain unknown_version_is_refused").await?;
     bench.mirror.stop().await?;
     bench.run("new_application_falls_back").await?;
 
@@ -125,12 +108,7 @@ async fn database_of_the_node_moves_to_a_toolchain() -> Result<()> {
 
 #[tokio::test]
 async fn toolchain_and_built_image_of_the_fifth_release_survive_the_upgrade() -> Result<()> {
-    require(&[
-        need::RELEASED_PROGRAMS,
-        need::BUILDAH,
-        need::BUSYBOX,
-        need::NFTABLES,
-    ]);
+    require(&[need::RELEASED_PROGRAMS, need::BUILDAH, need::BUSYBOX, need::NFTABLES]);
     let programs = tempfile::tempdir()?;
     let mut bench = Workbench::start_with(Some(Released::FIFTH.program(programs.path())?)).await?;
     bench.run("deploy_toolchain_and_dockerfile").await?;

@@ -23,11 +23,8 @@ const BEFORE_ID: [&str; 6] = ["job ", "Job ", "job:", "abort ", "instance ", "ba
 
 /// Compares the output of `pm ARGUMENTS` with the snapshot of that name.
 pub(crate) fn compare(name: &str, arguments: &str, output: &str) -> Result<()> {
-    let mut lines: Vec<String> = output
-        .lines()
-        .filter(|line| !OCCASIONAL.iter().any(|part| line.contains(part)))
-        .map(normalize)
-        .collect();
+    let mut lines: Vec<String> =
+        output.lines().filter(|line| !OCCASIONAL.iter().any(|part| line.contains(part))).map(normalize).collect();
     // The log of a failed phase can overtake the lines of earlier phases.
     let failed = lines.iter().position(|line| line.contains(" FAILED"));
     lines[..failed.unwrap_or(0)].sort_by_key(|line| line.starts_with("    | "));
@@ -37,8 +34,7 @@ pub(crate) fn compare(name: &str, arguments: &str, output: &str) -> Result<()> {
         fs::create_dir_all(SNAPSHOTS)?;
         fs::write(&path, &actual)?;
     }
-    let expected =
-        fs::read_to_string(path).with_context(|| format!("reading the snapshot `{name}`"))?;
+    let expected = fs::read_to_string(path).with_context(|| format!("reading the snapshot `{name}`"))?;
     ensure!(
         actual == expected,
         "`{name}` has changed; PM_TEST_UPDATE=1 accepts this.\nbefore:\n{expected}\nnow:\n{actual}"
@@ -80,9 +76,7 @@ async fn run(dev: &DevProcess, directory: &Path, line: &str) -> Result<PmOutput>
 async fn record(dev: &DevProcess, directory: &Path, name: &str, line: &str) -> Result<()> {
     let output = run(dev, directory, line).await?.success()?;
     let progress = output.stderr.split_inclusive('\n');
-    let progress: String = progress
-        .filter(|text| !text.starts_with("    | "))
-        .collect();
+    let progress: String = progress.filter(|text| !text.starts_with("    | ")).collect();
     compare(name, line, &(progress + &output.stdout))
 }
 
@@ -98,11 +92,7 @@ fn only_details_that_differ_between_runs_are_replaced() {
 async fn everyday_changes_match_their_snapshots() -> Result<()> {
     require(&[need::ROOT, need::VENV]);
     let dev = DevProcess::start().await?;
-    let files = [
-        ("Procfile", "web: python3 app.py\n"),
-        ("app.py", SERVER),
-        ("requirements.txt", ""),
-    ];
+    let files = [("Procfile", "web: python3 app.py\n"), ("app.py", SERVER), ("requirements.txt", "")];
     let shop = write(&dev, "shop", &files)?;
     let shop = Path::new(&shop);
 
@@ -126,10 +116,7 @@ async fn failures_match_their_snapshots_and_verbose_adds_steps_and_digests() -> 
     let mut unbuilt = TestApp::server("wiki", "hello")?;
     unbuilt.prepare(&["echo 'Error: no package is called flsk'", "false"])?;
     let blog = TestApp::server("blog", "hello")?;
-    blog.file(
-        "server.py",
-        "raise SystemExit('Error: MAIL_FROM is not set')",
-    )?;
+    blog.file("server.py", "raise SystemExit('Error: MAIL_FROM is not set')")?;
 
     let build = run(&dev, unbuilt.path(), "deploy").await?.failure()?;
     compare("failed_build", "deploy", &build.stderr)?;
@@ -137,13 +124,8 @@ async fn failures_match_their_snapshots_and_verbose_adds_steps_and_digests() -> 
     compare("crash", "deploy", &crash.stderr)?;
     eventually("the failed instance is gone", || async {
         let view = dev.application("blog").await.ok()?;
-        let mut types = view
-            .versions
-            .iter()
-            .flat_map(|version| &version.instance_types);
-        types
-            .all(|instance_type| instance_type.instances.is_empty())
-            .then_some(())
+        let mut types = view.versions.iter().flat_map(|version| &version.instance_types);
+        types.all(|instance_type| instance_type.instances.is_empty()).then_some(())
     })
     .await?;
     record(&dev, blog.path(), "why", "why").await?;

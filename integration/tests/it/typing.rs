@@ -33,12 +33,7 @@ async fn application_names_are_case_insensitive() -> Result<()> {
     assert_eq!(body(&dev, "crlf").await?, "two");
     let matching = dev.client()?.applications(None, Some("CRLF")).await?;
     assert_eq!(matching.len(), 1);
-    for words in [
-        ["logs", "CRLF"],
-        ["why", "CRLF"],
-        ["rollback", "CRLF"],
-        ["restart", "CRLF"],
-    ] {
+    for words in [["logs", "CRLF"], ["why", "CRLF"], ["rollback", "CRLF"], ["restart", "CRLF"]] {
         dev.pm(&words).await?.success()?;
     }
     assert_eq!(body(&dev, "crlf").await?, "one");
@@ -56,24 +51,14 @@ async fn identifiers_printed_in_messages_are_accepted_as_arguments() -> Result<(
     let name = node.description.name;
     dev.pm(&["node", "show", &name]).await?.success()?;
     let unknown = dev.pm(&["node", "show", "nobody"]).await?.failure()?;
-    assert!(
-        unknown.stderr.contains("no node has that name"),
-        "{}",
-        unknown.stderr
-    );
+    assert!(unknown.stderr.contains("no node has that name"), "{}", unknown.stderr);
     dev.pm(&["job", "show", "job:1"]).await?.success()?;
-    dev.pm(&["version", "promote", "hello", "v1"])
-        .await?
-        .success()?;
+    dev.pm(&["version", "promote", "hello", "v1"]).await?.success()?;
     assert_eq!(body(&dev, "hello").await?, "one");
 
     let wrong = dev.pm(&["version", "promote", "hello", "latest"]).await?;
     assert_eq!(wrong.code, Some(2));
-    assert!(
-        wrong.stderr.contains("`latest` is not a number"),
-        "{}",
-        wrong.stderr
-    );
+    assert!(wrong.stderr.contains("`latest` is not a number"), "{}", wrong.stderr);
     dev.mark_passed();
     Ok(())
 }
@@ -109,15 +94,8 @@ async fn address_is_parsed_or_rejected_with_the_reason() -> Result<()> {
     assert!(output.contains("is a router, not the API"), "{output}");
     assert!(output.contains("4250"), "{output}");
     // Without a token nobody is asked, and the login says which port was meant.
-    let output = dev
-        .pm(&["--url", &router, "status"])
-        .await?
-        .failure()?
-        .stderr;
-    assert!(
-        output.contains(&format!("logged in to {}", dev.api()?)),
-        "{output}"
-    );
+    let output = dev.pm(&["--url", &router, "status"]).await?.failure()?.stderr;
+    assert!(output.contains(&format!("logged in to {}", dev.api()?)), "{output}");
     dev.mark_passed();
     Ok(())
 }

@@ -8,10 +8,7 @@ mod soak {
     use testing::{need, require};
     use tokio::process::Command;
 
-    const SCENARIO: &str = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/it/virtual_server/scenario"
-    );
+    const SCENARIO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/virtual_server/scenario");
 
     /// S1, S4
     #[tokio::test]

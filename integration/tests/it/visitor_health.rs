@@ -47,15 +47,7 @@ const GOOD: [Case; 12] = [
 #[tokio::test]
 async fn visitors_get_their_pages_without_a_health_check() -> Result<()> {
     let dev = DevProcess::start().await?;
-    let names = [
-        "all-500",
-        "failed-boot",
-        "kept-500",
-        "one-in-five",
-        "scanner",
-        "outage-after",
-        "always-404",
-    ];
+    let names = ["all-500", "failed-boot", "kept-500", "one-in-five", "scanner", "outage-after", "always-404"];
     let mut cases = [BAD.as_slice(), &GOOD].concat();
     cases.retain(|case| names.contains(&case.name));
 
@@ -66,10 +58,7 @@ async fn visitors_get_their_pages_without_a_health_check() -> Result<()> {
         Box::pin(uncompared_release_goes_live_and_is_reported(&dev)),
     );
 
-    ensure!(
-        matches!(results, (Ok(()), Ok(()), Ok(()), Ok(()))),
-        "{results:#?}"
-    );
+    ensure!(matches!(results, (Ok(()), Ok(()), Ok(()), Ok(()))), "{results:#?}");
     dev.mark_passed();
     Ok(())
 }
@@ -81,10 +70,7 @@ async fn hung_first_release_is_restarted(dev: &DevProcess) -> Result<()> {
     ensure!(visitors.get("/hang").await == Some(200));
     let (served, visits) = visitors.during(visitors.wait_until_served()).await;
 
-    println!(
-        "a hung first release: {} requests failed in {:.1?}",
-        visits.failed, visits.recovery
-    );
+    println!("a hung first release: {} requests failed in {:.1?}", visits.failed, visits.recovery);
     served?;
     let poll = || async {
         let instances = dev.instances("first").await.ok()?;
@@ -101,11 +87,7 @@ async fn rollback_does_not_wait_for_a_hung_instance(dev: &DevProcess) -> Result<
     ensure!(visitors.get("/hang").await == Some(200));
 
     let started = Instant::now();
-    let rollback = async {
-        pm_line(dev, "rollback stuck")
-            .await
-            .map(|_| started.elapsed())
-    };
+    let rollback = async { pm_line(dev, "rollback stuck").await.map(|_| started.elapsed()) };
     let time = visitors.during(rollback).await.0?;
 
     println!("a rollback from a hung exclusive release: {time:.1?}");
@@ -150,11 +132,9 @@ async fn recognized_uploads_overlap_and_can_be_exempted_from_a_password() -> Res
     for directory in ["includes", "images"] {
         std::fs::create_dir_all(wiki.join(directory))?;
     }
-    for (file, text) in [
-        ("Procfile", "web: python3 -m http.server $PORT"),
-        ("includes/WebStart.php", ""),
-        ("images/logo", ""),
-    ] {
+    for (file, text) in
+        [("Procfile", "web: python3 -m http.server $PORT"), ("includes/WebStart.php", ""), ("images/logo", "")]
+    {
         std::fs::write(wiki.join(file), text)?;
     }
 

@@ -6,9 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{
-    DevOptions, DevProcess, PmOutput, TestApp, default_timeout, eventually, pm_program,
-};
+use integration::{DevOptions, DevProcess, PmOutput, TestApp, default_timeout, eventually, pm_program};
 use reqwest::{Client, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -26,10 +24,7 @@ fn administrator(dev: &DevProcess) -> Result<String> {
 
 #[tokio::test]
 async fn pm_works_over_https_through_routers() -> Result<()> {
-    let options = DevOptions {
-        https: true,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { https: true, ..DevOptions::default() };
     let dev = DevProcess::start_with(options).await?;
     let url = format!("https://{HOST}:{}", dev.https()?.port());
     let root = dev.pm(&["cert", "root"]).await?.success()?.stdout;
@@ -41,10 +36,7 @@ async fn pm_works_over_https_through_routers() -> Result<()> {
 
     let untrusted = PmOutput::with_input(home, &["login", &url, "--token-stdin"], &token).await?;
     let output = untrusted.failure()?.stderr;
-    assert!(
-        output.contains("was not signed") && output.contains("pm domain cert root"),
-        "{output}"
-    );
+    assert!(output.contains("was not signed") && output.contains("pm domain cert root"), "{output}");
     // The hostname gets its certificate a moment after the start.
     let program = pm_program()?;
     eventually("pm trusts whom the machine trusts", || async {
@@ -59,19 +51,13 @@ async fn pm_works_over_https_through_routers() -> Result<()> {
     })
     .await?;
     let login = ["login", &url, "--ca", root, "--token-stdin"];
-    PmOutput::with_input(home, &login, &token)
-        .await?
-        .success()?;
+    PmOutput::with_input(home, &login, &token).await?.success()?;
 
     let shop = TestApp::site("shop", "ready")?;
     // More than is sent in one piece.
-    let noise: Vec<u8> = (0..9_000_000_u32)
-        .map(|at| at.wrapping_mul(2_654_435_761).to_be_bytes()[0])
-        .collect();
+    let noise: Vec<u8> = (0..9_000_000_u32).map(|at| at.wrapping_mul(2_654_435_761).to_be_bytes()[0]).collect();
     fs::write(Path::new(shop.argument()?).join("noise"), noise)?;
-    PmOutput::of(home, &["deploy", shop.argument()?])
-        .await?
-        .success()?;
+    PmOutput::of(home, &["deploy", shop.argument()?]).await?.success()?;
     let status = PmOutput::of(home, &["status", "shop"]).await?.success()?;
     assert!(status.stdout.contains("running"), "{}", status.stdout);
     responds_during_request(home).await?;
@@ -82,21 +68,15 @@ async fn pm_works_over_https_through_routers() -> Result<()> {
 /// What is typed is answered before there is more.
 async fn responds_during_request(home: &Path) -> Result<()> {
     let mut run = Command::new(pm_program()?);
-    run.args(["run", "shop", "--", "cat"])
-        .env("XDG_CONFIG_HOME", home);
-    run.stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true);
+    run.args(["run", "shop", "--", "cat"]).env("XDG_CONFIG_HOME", home);
+    run.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     let mut run = run.spawn()?;
     let mut input = run.stdin.take().context("it has an input")?;
     let mut output = BufReader::new(run.stdout.take().context("it has an output")?).lines();
     for line in ["first", "second"] {
         input.write_all(format!("{line}\n").as_bytes()).await?;
         let answered = tokio::time::timeout(default_timeout(), output.next_line()).await;
-        assert_eq!(
-            answered.context("it answers at once")??.as_deref(),
-            Some(line)
-        );
+        assert_eq!(answered.context("it answers at once")??.as_deref(), Some(line));
     }
     drop(input);
     ensure!(run.wait().await?.success(), "it ends well");
@@ -111,8 +91,7 @@ fn request_from((url, headers): Target<'_>, from: u8, path: &str) -> Result<Requ
     let address = IpAddr::V4(Ipv4Addr::new(127, 0, 0, from));
     let client = Client::builder().no_proxy().local_address(address);
     let request = client.build()?.post(format!("{url}{path}"));
-    let add_header =
-        |request: RequestBuilder, (name, value): &(&str, &str)| request.header(*name, *value);
+    let add_header = |request: RequestBuilder, (name, value): &(&str, &str)| request.header(*name, *value);
     Ok(headers.iter().fold(request, add_header))
 }
 
@@ -136,22 +115,14 @@ async fn try_password(target: Target<'_>, from: u8, password: &str) -> Result<Re
 
 #[tokio::test]
 async fn clients_are_identified_by_address_and_cannot_spoof_it() -> Result<()> {
-    let dev = DevProcess::start_with(DevOptions {
-        intervals: "login_delay=60000",
-        ..DevOptions::default()
-    })
-    .await?;
-    let invite = [
-        "user", "invite", "ada", "--role", "viewer", "--format", "json",
-    ];
+    let dev = DevProcess::start_with(DevOptions { intervals: "login_delay=60000", ..DevOptions::default() }).await?;
+    let invite = ["user", "invite", "ada", "--role", "viewer", "--format", "json"];
     let invited: Value = dev.pm(&invite).await?.success()?.json()?;
     let invitation = invited["invitation"].as_str().context("it is printed")?;
     let home = tempfile::tempdir()?;
     let login = ["login", dev.api()?, "--invitation"];
     let input = format!("{invitation}\n{PASSWORD}\n");
-    PmOutput::with_input(home.path(), &login, &input)
-        .await?
-        .success()?;
+    PmOutput::with_input(home.path(), &login, &input).await?.success()?;
     let router = format!("http://{}", dev.router()?);
     let host_header = [("host", HOST)];
 
@@ -164,12 +135,7 @@ async fn clients_are_identified_by_address_and_cannot_spoof_it() -> Result<()> {
     assert!(other.status().is_success(), "{other:?}");
 
     let forged = "192.0.2.9";
-    let spoofed = [
-        ("host", HOST),
-        ("pm-visitor", "192.0.2.9 key"),
-        ("pm-router", "word"),
-        ("x-forwarded-for", forged),
-    ];
+    let spoofed = [("host", HOST), ("pm-visitor", "192.0.2.9 key"), ("pm-router", "word"), ("x-forwarded-for", forged)];
     // Whoever is made to wait stays so, and others are where they are.
     let waits = try_password((&router, &spoofed), 2, PASSWORD).await?;
     assert_eq!(waits.status(), StatusCode::TOO_MANY_REQUESTS);

@@ -12,84 +12,39 @@ use crate::databases::POSTGRES;
 use crate::databases::writer::query;
 
 async fn pm(dev: &DevProcess, words: &str) -> Result<String> {
-    Ok(dev
-        .pm(&words.split(' ').collect::<Vec<_>>())
-        .await?
-        .success()?
-        .stdout)
+    Ok(dev.pm(&words.split(' ').collect::<Vec<_>>()).await?.success()?.stdout)
 }
 
 async fn refusal(dev: &DevProcess, words: &str) -> Result<String> {
-    Ok(dev
-        .pm(&words.split(' ').collect::<Vec<_>>())
-        .await?
-        .failure()?
-        .stderr)
+    Ok(dev.pm(&words.split(' ').collect::<Vec<_>>()).await?.failure()?.stderr)
 }
 
 #[tokio::test]
 async fn a_free_workspace_gives_its_applications_variables_machines_and_limits() -> Result<()> {
-    let arguments = ["--tag", "cluster=sandbox", "--zone", "a"]
-        .map(str::to_owned)
-        .into();
-    let dev = DevProcess::start_with(DevOptions {
-        arguments,
-        ..DevOptions::default()
-    })
-    .await?;
+    let arguments = ["--tag", "cluster=sandbox", "--zone", "a"].map(str::to_owned).into();
+    let dev = DevProcess::start_with(DevOptions { arguments, ..DevOptions::default() }).await?;
     let mut shop = TestApp::server("shop", "ready")?;
     shop.set("/instances/0/hostnames", json!(["shop.example.com"]))?
         .set("/instances/0/env", json!({"RAILS_ENV": "production"}))?;
-    shop.set(
-        "/instances/0/placement",
-        json!({"plugin": "paasmaker.placement.default", "parameters": {"zone": "a"}}),
-    )?;
+    shop.set("/instances/0/placement", json!({"plugin": "paasmaker.placement.default", "parameters": {"zone": "a"}}))?;
     let deploy = format!("--workspace sandbox deploy {}", shop.argument()?);
     pm(&dev, "workspace create sandbox --like free").await?;
 
-    pm(
-        &dev,
-        "workspace set sandbox --env RAILS_ENV=test --tag team=blue --node-tag cluster=live",
-    )
-    .await?;
+    pm(&dev, "workspace set sandbox --env RAILS_ENV=test --tag team=blue --node-tag cluster=live").await?;
     assert!(refusal(&dev, &deploy).await?.contains("cluster=\"live\""));
     pm(&dev, "workspace set sandbox --node-tag cluster=sandbox").await?;
     pm(&dev, &deploy).await?;
 
-    let variables: Value = serde_json::from_str(
-        &dev.get("web.shop.sandbox.localhost", "/environment")
-            .await?
-            .text(),
-    )?;
-    let metadata: Value = serde_json::from_str(
-        variables["PM_METADATA"]
-            .as_str()
-            .context("it has metadata")?,
-    )?;
+    let variables: Value = serde_json::from_str(&dev.get("web.shop.sandbox.localhost", "/environment").await?.text())?;
+    let metadata: Value = serde_json::from_str(variables["PM_METADATA"].as_str().context("it has metadata")?)?;
     assert_eq!(
-        [
-            &variables["RAILS_ENV"],
-            &metadata["workspace"]["team"],
-            &metadata["node"]["cluster"]
-        ],
+        [&variables["RAILS_ENV"], &metadata["workspace"]["team"], &metadata["node"]["cluster"]],
         ["test", "blue", "sandbox"]
     );
     assert_eq!(dev.get("shop.example.com", "/").await?.status, 404);
-    assert!(
-        refusal(&dev, "--workspace sandbox domain add shop shop.example.org")
-            .await?
-            .contains("no custom domains")
-    );
-    assert!(
-        refusal(&dev, "--workspace sandbox scale shop web=4")
-            .await?
-            .contains("may have 3 instances")
-    );
-    assert!(
-        pm(&dev, "--workspace sandbox why shop")
-            .await?
-            .contains("sleeps after 6h")
-    );
+    assert!(refusal(&dev, "--workspace sandbox domain add shop shop.example.org").await?.contains("no custom domains"));
+    assert!(refusal(&dev, "--workspace sandbox scale shop web=4").await?.contains("may have 3 instances"));
+    assert!(pm(&dev, "--workspace sandbox why shop").await?.contains("sleeps after 6h"));
     assert!(pm(&dev, "job list").await?.contains("sandbox"));
     eventually("the usage has the request", || async {
         let csv = pm(&dev, "usage --month --csv").await.ok()?;
@@ -121,50 +76,26 @@ mod gate {
         }
         dev.pm(&["deploy", shop.argument()?]).await?.success()?;
         pm(&dev, "domain add shop shop.example.com").await?;
-        let store =
-            "echo photo > uploads/a; psql $DATABASE_URL -qc 'create table orders as select 42'";
-        dev.pm(&["run", "shop", "--", "sh", "-c", store])
-            .await?
-            .success()?;
+        let store = "echo photo > uploads/a; psql $DATABASE_URL -qc 'create table orders as select 42'";
+        dev.pm(&["run", "shop", "--", "sh", "-c", store]).await?.success()?;
         let token = pm(&dev, "run shop -- printenv TOKEN").await?;
 
-        assert!(
-            refusal(&dev, "publish shop --to live")
-                .await?
-                .contains("stops while its data is copied")
-        );
+        assert!(refusal(&dev, "publish shop --to live").await?.contains("stops while its data is copied"));
         pm(&dev, "publish shop --to live --yes").await?;
 
-        let live: Value =
-            serde_json::from_str(&dev.get("shop.example.com", "/environment").await?.text())?;
+        let live: Value = serde_json::from_str(&dev.get("shop.example.com", "/environment").await?.text())?;
         assert_eq!([&live["TOKEN"], &live["MODE"]], [token.trim(), "live"]);
-        assert_eq!(
-            pm(&dev, "--workspace live run shop -- cat uploads/a").await?,
-            "photo\n"
-        );
+        assert_eq!(pm(&dev, "--workspace live run shop -- cat uploads/a").await?, "photo\n");
         assert_eq!(pm(&dev, "run shop -- cat uploads/a").await?, "photo\n");
 
         let file = dev.directory().join("pulled");
         let mut pull = tokio::process::Command::new(pm_program()?);
-        pull.args(["--workspace", "live", "env", "pull", "shop"])
-            .arg(&file)
-            .env("XDG_CONFIG_HOME", dev.config_home());
+        pull.args(["--workspace", "live", "env", "pull", "shop"]).arg(&file).env("XDG_CONFIG_HOME", dev.config_home());
         let _tunnel = pull.stdout(Stdio::null()).kill_on_drop(true).spawn()?;
-        let text = eventually("the file is written", || async {
-            fs::read_to_string(&file).ok()
-        })
-        .await?;
-        let url = text
-            .lines()
-            .find_map(|line| line.strip_prefix("DATABASE_URL="))
-            .context("it has the database")?;
+        let text = eventually("the file is written", || async { fs::read_to_string(&file).ok() }).await?;
+        let url = text.lines().find_map(|line| line.strip_prefix("DATABASE_URL=")).context("it has the database")?;
         assert_ne!(url, live["DATABASE_URL"]);
-        assert_eq!(
-            query(url.trim_matches('\''), "select * from orders")
-                .await
-                .as_deref(),
-            Some("42")
-        );
+        assert_eq!(query(url.trim_matches('\''), "select * from orders").await.as_deref(), Some("42"));
         assert!(text.contains(token.trim()) && !text.contains("\nPATH="));
         dev.mark_passed();
         Ok(())

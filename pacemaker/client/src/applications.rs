@@ -1,8 +1,8 @@
 //! Applications, their workspaces and jobs.
 
 use common::api::{
-    ApplicationFilter, ApplicationView, CreateWorkspace, DeployRequest, JobStarted, JobView,
-    NoQuery, WatchQuery, applications, jobs, workspaces,
+    ApplicationFilter, ApplicationView, CreateWorkspace, DeployRequest, JobStarted, JobView, NoQuery, WatchQuery,
+    applications, jobs, workspaces,
 };
 use common::id::{ApplicationId, Generation, JobId, WorkspaceStub};
 use common::workspace::Workspace;
@@ -22,11 +22,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn create_workspace(
-        &self,
-        body: &CreateWorkspace,
-        key: &str,
-    ) -> Result<Workspace, Error> {
+    pub async fn create_workspace(&self, body: &CreateWorkspace, key: &str) -> Result<Workspace, Error> {
         self.change(&workspaces::CREATE, (), body, Some(key)).await
     }
 
@@ -35,8 +31,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]; a manifest's faults are in the problem document.
     pub async fn deploy(&self, request: &DeployRequest, key: &str) -> Result<JobStarted, Error> {
-        self.change(&applications::DEPLOY, (), request, Some(key))
-            .await
+        self.change(&applications::DEPLOY, (), request, Some(key)).await
     }
 
     /// Lists the applications of a workspace, or of all; `name` selects one.
@@ -48,10 +43,7 @@ impl Client {
         workspace: Option<&WorkspaceStub>,
         name: Option<&str>,
     ) -> Result<Vec<ApplicationView>, Error> {
-        let filter = ApplicationFilter {
-            workspace: workspace.cloned(),
-            name: name.map(ToOwned::to_owned),
-        };
+        let filter = ApplicationFilter { workspace: workspace.cloned(), name: name.map(ToOwned::to_owned) };
         self.get(&applications::LIST, (), &filter).await
     }
 
@@ -60,8 +52,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn application(&self, application: ApplicationId) -> Result<ApplicationView, Error> {
-        self.get(&applications::VIEW, application, &NoQuery {})
-            .await
+        self.get(&applications::VIEW, application, &NoQuery {}).await
     }
 
     /// Reads a job.
@@ -70,9 +61,7 @@ impl Client {
     /// See [`Error`].
     pub async fn job(&self, job: JobId) -> Result<JobView, Error> {
         let path = jobs::VIEW.path_to(&job);
-        self.transport
-            .get(jobs::VIEW.action, &path, &NoQuery {})
-            .await
+        self.transport.get(jobs::VIEW.action, &path, &NoQuery {}).await
     }
 
     /// Waits until a job changes after generation `after`; `None` if it does not in time.

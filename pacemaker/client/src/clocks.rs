@@ -24,10 +24,7 @@ pub struct Comparison {
 impl Comparison {
     /// Starts a measurement.
     pub fn begin() -> Self {
-        Self {
-            sent_at: Instant::now(),
-            local_time: wall_clock(),
-        }
+        Self { sent_at: Instant::now(), local_time: wall_clock() }
     }
 
     /// How many milliseconds this machine's clock is ahead of one that has just answered with `remote_time`. None if the
@@ -42,10 +39,7 @@ impl Comparison {
         }
         // Assume that the other clock was read halfway through the round trip.
         let half = i64::try_from(round_trip.as_millis() / 2).ok()?;
-        let (local_time, remote_time) = (
-            i64::try_from(self.local_time.0).ok()?,
-            i64::try_from(remote_time.0).ok()?,
-        );
+        let (local_time, remote_time) = (i64::try_from(self.local_time.0).ok()?, i64::try_from(remote_time.0).ok()?);
         local_time.checked_add(half)?.checked_sub(remote_time)
     }
 }
@@ -71,13 +65,9 @@ mod tests {
 
     #[test]
     fn clock_offset_allows_for_half_the_round_trip_and_ignores_slow_replies() {
-        let comparison = Comparison {
-            sent_at: Instant::now(),
-            local_time: Timestamp(10_000),
-        };
-        let ahead = |round_trip, remote_time| {
-            comparison.ahead_after(Duration::from_millis(round_trip), Timestamp(remote_time))
-        };
+        let comparison = Comparison { sent_at: Instant::now(), local_time: Timestamp(10_000) };
+        let ahead =
+            |round_trip, remote_time| comparison.ahead_after(Duration::from_millis(round_trip), Timestamp(remote_time));
 
         assert_eq!(ahead(0, 10_000), Some(0));
         assert_eq!(ahead(400, 10_200), Some(0));

@@ -42,11 +42,7 @@ struct Pools {
 impl Connections {
     /// Uses this identity, or no encryption without one. Does not connect yet.
     pub fn new(tls: Option<&Tls>) -> Self {
-        Self {
-            tls: tls.cloned(),
-            pools: Arc::default(),
-            dialer: Dialer::default(),
-        }
+        Self { tls: tls.cloned(), pools: Arc::default(), dialer: Dialer::default() }
     }
 
     /// Reaches instances through the tunnels and own networks that this dialer knows.

@@ -28,11 +28,7 @@ impl Client {
         before: Option<RunId>,
         limit: u32,
     ) -> Result<Vec<CronRunView>, Error> {
-        let filter = RunFilter {
-            cron: cron.map(ToOwned::to_owned),
-            before,
-            limit: Some(limit.into()),
-        };
+        let filter = RunFilter { cron: cron.map(ToOwned::to_owned), before, limit: Some(limit.into()) };
         self.get(&crons::RUNS, application, &filter).await
     }
 
@@ -51,8 +47,7 @@ impl Client {
     pub async fn cron_run_log(&self, run: RunId, after: u64) -> Result<LogChunk, Error> {
         let path = crons::RUN_LOG.path_to(&run);
         let position = LogPosition::After(after);
-        self.read_log(crons::RUN_LOG.action, &path, position, false)
-            .await
+        self.read_log(crons::RUN_LOG.action, &path, position, false).await
     }
 
     /// Starts a cron now.
@@ -65,10 +60,7 @@ impl Client {
         cron: &str,
         key: &str,
     ) -> Result<CronRunView, Error> {
-        let body = CronRequest {
-            cron: cron.to_owned(),
-        };
-        self.change(&crons::START, application, &body, Some(key))
-            .await
+        let body = CronRequest { cron: cron.to_owned() };
+        self.change(&crons::START, application, &body, Some(key)).await
     }
 }

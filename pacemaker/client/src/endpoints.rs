@@ -20,10 +20,7 @@ use crate::{Client, Error};
 /// The type of the answer to a change.
 pub trait ResponseForm: Form {
     /// Reads the answer to `action`.
-    fn read(
-        action: &'static str,
-        response: Response,
-    ) -> impl Future<Output = Result<Self::Value, Error>> + Send;
+    fn read(action: &'static str, response: Response) -> impl Future<Output = Result<Self::Value, Error>> + Send;
 }
 
 impl ResponseForm for () {
@@ -43,12 +40,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn get<P, Q, A>(
-        &self,
-        endpoint: &Endpoint<P, Q, (), Json<A>>,
-        names: P,
-        query: &Q,
-    ) -> Result<A, Error>
+    pub async fn get<P, Q, A>(&self, endpoint: &Endpoint<P, Q, (), Json<A>>, names: P, query: &Q) -> Result<A, Error>
     where
         P: Names + Send,
         Q: Serialize + Sync,
@@ -86,10 +78,7 @@ impl Client {
         path: &str,
         body: &B::Value,
     ) -> Result<DryRun, Error> {
-        let response = self
-            .transport
-            .change(endpoint, &dry_run_path(path), body, None)
-            .await?;
+        let response = self.transport.change(endpoint, &dry_run_path(path), body, None).await?;
         read_json(endpoint.action, response).await
     }
 
@@ -109,10 +98,7 @@ impl Client {
         B: Form<Value: Serialize + Sync>,
         A: ResponseForm,
     {
-        let response = self
-            .transport
-            .change(endpoint, &endpoint.path_to(&names), body, key)
-            .await?;
+        let response = self.transport.change(endpoint, &endpoint.path_to(&names), body, key).await?;
         A::read(endpoint.action, response).await
     }
 }

@@ -51,9 +51,7 @@ pub enum Error {
         source: io::Error,
     },
     /// An upload was interrupted too often.
-    #[error(
-        "could not upload package {digest}: the connection broke {attempts} times without progress"
-    )]
+    #[error("could not upload package {digest}: the connection broke {attempts} times without progress")]
     UploadStuck {
         /// The package.
         digest: common::digest::Digest,
@@ -79,8 +77,7 @@ impl Error {
     /// numbers in order and never again, so a pacemaker that lags behind still knows the node, or does not know it
     /// yet, and answers something else.
     pub fn is_removal(&self) -> bool {
-        self.problem()
-            .is_some_and(|problem| problem.code == ProblemCode::NodeRemoved)
+        self.problem().is_some_and(|problem| problem.code == ProblemCode::NodeRemoved)
     }
 
     /// The HTTP status, if the pacemaker refused.
@@ -98,9 +95,7 @@ impl Error {
         }
         let mut causes = std::iter::successors(source.source(), |&cause| cause.source());
         causes.any(|cause| {
-            let is_closed = cause
-                .downcast_ref()
-                .is_some_and(hyper::Error::is_incomplete_message);
+            let is_closed = cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message);
             is_closed || cause.downcast_ref().is_some_and(is_broken)
         })
     }
@@ -119,10 +114,6 @@ impl Error {
 fn is_broken(error: &io::Error) -> bool {
     // An error that is wrapped in an IO error is not among its sources.
     let wrapped = error.get_ref().and_then(|inner| inner.downcast_ref());
-    let kinds = [
-        io::ErrorKind::ConnectionReset,
-        io::ErrorKind::BrokenPipe,
-        io::ErrorKind::UnexpectedEof,
-    ];
+    let kinds = [io::ErrorKind::ConnectionReset, io::ErrorKind::BrokenPipe, io::ErrorKind::UnexpectedEof];
     kinds.contains(&error.kind()) || wrapped.is_some_and(is_broken)
 }

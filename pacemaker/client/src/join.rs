@@ -36,10 +36,7 @@ pub enum JoinError {
 ///
 /// # Errors
 /// If no pacemaker of the cluster answers, or it refuses.
-pub async fn join(
-    token: &JoinToken,
-    description: &NodeDescription,
-) -> Result<(NodeIdentity, JoinAnswer), JoinError> {
+pub async fn join(token: &JoinToken, description: &NodeDescription) -> Result<(NodeIdentity, JoinAnswer), JoinError> {
     let authority = find_authority(token).await.map_err(JoinError::Authority)?;
     let key = NodeKey::generate().map_err(JoinError::Key)?;
     let request = JoinRequest {
@@ -47,11 +44,9 @@ pub async fn join(
         signing_request: key.signing_request().map_err(JoinError::Key)?,
         description: description.clone(),
     };
-    let answer = send_request(token, &authority, &request)
-        .await
-        .map_err(JoinError::Refused)?;
-    let identity = NodeIdentity::new(answer.certificate.clone(), key.to_pem(), authority)
-        .map_err(JoinError::Identity)?;
+    let answer = send_request(token, &authority, &request).await.map_err(JoinError::Refused)?;
+    let identity =
+        NodeIdentity::new(answer.certificate.clone(), key.to_pem(), authority).map_err(JoinError::Identity)?;
     if identity.node != answer.node || identity.cluster != answer.cluster {
         return Err(JoinError::Identity(TlsError::OtherIdentity));
     }
@@ -76,19 +71,9 @@ async fn find_authority(token: &JoinToken) -> Result<String, TlsError> {
     Err(failed.unwrap_or(TlsError::NoCertificate))
 }
 
-async fn send_request(
-    token: &JoinToken,
-    authority: &str,
-    request: &JoinRequest,
-) -> Result<JoinAnswer, Error> {
-    let endpoints: Vec<String> = token
-        .endpoints
-        .iter()
-        .map(|endpoint| format!("https://{endpoint}"))
-        .collect();
+async fn send_request(token: &JoinToken, authority: &str, request: &JoinRequest) -> Result<JoinAnswer, Error> {
+    let endpoints: Vec<String> = token.endpoints.iter().map(|endpoint| format!("https://{endpoint}")).collect();
     let transport = Transport::anonymous(&endpoints, authority)?;
-    let response = transport
-        .change(&nodes::JOIN, nodes::JOIN.path, request, None)
-        .await?;
+    let response = transport.change(&nodes::JOIN, nodes::JOIN.path, request, None).await?;
     read_json(nodes::JOIN.action, response).await
 }

@@ -9,10 +9,7 @@
 //! It retries only what is safe: a change has an `Idempotency-Key` if the caller passes one, and a change without it
 //! may take effect twice.
 
-#![cfg_attr(
-    not(target_os = "linux"),
-    allow(unused, reason = "nodes run only on Linux")
-)]
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "nodes run only on Linux"))]
 
 mod applications;
 mod clocks;
@@ -72,9 +69,7 @@ impl Client {
     /// If the list is empty, an endpoint is not a URL, or the token has characters that headers cannot contain. Does not
     /// connect yet.
     pub fn new(endpoints: &[String], token: &str) -> Result<Self, Error> {
-        Ok(Self {
-            transport: Transport::with_token(endpoints, token, None)?,
-        })
+        Ok(Self { transport: Transport::with_token(endpoints, token, None)? })
     }
 
     /// Creates a client for a user with these endpoints (`https://host:port`). It talks only to pacemakers whose
@@ -82,14 +77,8 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Client::new`], and if the authority is not a certificate.
-    pub fn with_authority(
-        endpoints: &[String],
-        token: &str,
-        authority_pem: &str,
-    ) -> Result<Self, Error> {
-        Ok(Self {
-            transport: Transport::with_token(endpoints, token, Some(authority_pem))?,
-        })
+    pub fn with_authority(endpoints: &[String], token: &str, authority_pem: &str) -> Result<Self, Error> {
+        Ok(Self { transport: Transport::with_token(endpoints, token, Some(authority_pem))? })
     }
 
     /// Creates a client for a node with these endpoints (`https://host:port`). It always presents the node's current
@@ -98,17 +87,12 @@ impl Client {
     /// # Errors
     /// As for [`Client::new`].
     pub fn with_tls(endpoints: &[String], tls: &Tls) -> Result<Self, Error> {
-        Ok(Self {
-            transport: Transport::with_tls(endpoints, tls)?,
-        })
+        Ok(Self { transport: Transport::with_tls(endpoints, tls)? })
     }
 
     /// Replaces the endpoints, also those of all clones. Invalid URLs are skipped; a list without a valid one changes
     /// nothing.
-    #[expect(
-        clippy::needless_pass_by_value,
-        reason = "the client takes over the list"
-    )]
+    #[expect(clippy::needless_pass_by_value, reason = "the client takes over the list")]
     pub fn set_endpoints(&self, endpoints: Vec<String>) {
         self.transport.set_endpoints(&endpoints);
     }

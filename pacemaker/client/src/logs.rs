@@ -69,12 +69,7 @@ impl LogChunk {
             LogPosition::After(offset) => offset + bytes.len() as u64,
             LogPosition::LastLines(_) => bytes.len() as u64,
         };
-        Ok(Self {
-            next_offset: reported.unwrap_or(fallback),
-            is_end,
-            times,
-            bytes,
-        })
+        Ok(Self { next_offset: reported.unwrap_or(fallback), is_end, times, bytes })
     }
 }
 
@@ -95,8 +90,7 @@ impl Client {
     pub async fn job_log(&self, job: JobId, after: u64, follow: bool) -> Result<LogChunk, Error> {
         let path = jobs::LOG.path_to(&job);
         let position = LogPosition::After(after);
-        self.read_log(jobs::LOG.action, &path, position, follow)
-            .await
+        self.read_log(jobs::LOG.action, &path, position, follow).await
     }
 
     /// Reads an instance's log from its node.
@@ -110,32 +104,17 @@ impl Client {
         follow: bool,
     ) -> Result<LogChunk, Error> {
         let path = instances::LOG.path_to(&instance);
-        self.read_log(instances::LOG.action, &path, position, follow)
-            .await
+        self.read_log(instances::LOG.action, &path, position, follow).await
     }
 
     /// Searches the logs of an application.
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn search_logs(
-        &self,
-        application: ApplicationId,
-        search: &LogSearch,
-    ) -> Result<LogEntries, Error> {
+    pub async fn search_logs(&self, application: ApplicationId, search: &LogSearch) -> Result<LogEntries, Error> {
         let path = SEARCH.path_to(&application);
-        let build =
-            |request: reqwest::RequestBuilder| request.query(search).timeout(SEARCH_TIMEOUT);
-        let response = self
-            .transport
-            .send(
-                SEARCH.action,
-                Method::GET,
-                &path,
-                RetryPolicy::OneRound,
-                build,
-            )
-            .await?;
+        let build = |request: reqwest::RequestBuilder| request.query(search).timeout(SEARCH_TIMEOUT);
+        let response = self.transport.send(SEARCH.action, Method::GET, &path, RetryPolicy::OneRound, build).await?;
         let body = accept(SEARCH.action, response).await?.bytes_stream();
         Ok(log_entries(body.map_err(io::Error::other)))
     }
@@ -146,29 +125,15 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn append_job_log(
-        &self,
-        job: JobId,
-        offset: u64,
-        bytes: Bytes,
-    ) -> Result<u64, Error> {
+    pub async fn append_job_log(&self, job: JobId, offset: u64, bytes: Bytes) -> Result<u64, Error> {
         let action = jobs::APPEND_LOG.action;
         let path = jobs::APPEND_LOG.path_to(&job);
         let length = bytes.len();
         let response = self
             .transport
-            .send(
-                action,
-                Method::POST,
-                &path,
-                RetryPolicy::OneRound,
-                |request| {
-                    request
-                        .query(&[("offset", offset)])
-                        .body(bytes.clone())
-                        .timeout(ANSWER_TIMEOUT)
-                },
-            )
+            .send(action, Method::POST, &path, RetryPolicy::OneRound, |request| {
+                request.query(&[("offset", offset)]).body(bytes.clone()).timeout(ANSWER_TIMEOUT)
+            })
             .await?;
         let reported = header_number(&response, LOG_OFFSET);
         if response.status() == StatusCode::CONFLICT
@@ -192,25 +157,12 @@ impl Client {
             LogPosition::LastLines(lines) => (None, Some(lines)),
         };
         // The logs of jobs and crons do not support `tail`, so leave it out for them.
-        let query = InstanceLogQuery {
-            after,
-            tail,
-            follow,
-        };
+        let query = InstanceLogQuery { after, tail, follow };
         let response = self
             .transport
-            .send(
-                action,
-                Method::GET,
-                path,
-                RetryPolicy::OneRound,
-                |request| {
-                    request
-                        .query(&query)
-                        .header(LOG_TIMES, CLIENT_TIMES_MAX)
-                        .timeout(WATCH_TIMEOUT)
-                },
-            )
+            .send(action, Method::GET, path, RetryPolicy::OneRound, |request| {
+                request.query(&query).header(LOG_TIMES, CLIENT_TIMES_MAX).timeout(WATCH_TIMEOUT)
+            })
             .await?;
         let chunk = LogChunk::read(accept(action, response).await?, position).await;
         chunk.map_err(|source| Error::Answer { action, source })

@@ -1,8 +1,8 @@
 //! Nodes: the requests of nodes themselves, and those of administrators.
 
 use common::api::{
-    CertificateAnswer, CertificateRequest, ClusterStatus, ClusterView, CreateJoinToken, DRAINING,
-    JoinTokenCreated, NoQuery, NodeView, WatchQuery, cluster, nodes,
+    CertificateAnswer, CertificateRequest, ClusterStatus, ClusterView, CreateJoinToken, DRAINING, JoinTokenCreated,
+    NoQuery, NodeView, WatchQuery, cluster, nodes,
 };
 use common::assignment::{Assignment, Report};
 use common::id::{Generation, NodeId};
@@ -45,12 +45,8 @@ impl Client {
         ttl: Span,
         key: &str,
     ) -> Result<JoinTokenCreated, Error> {
-        let body = CreateJoinToken {
-            roles: roles.into_iter().collect(),
-            ttl,
-        };
-        self.change(&cluster::CREATE_JOIN_TOKEN, (), &body, Some(key))
-            .await
+        let body = CreateJoinToken { roles: roles.into_iter().collect(), ttl };
+        self.change(&cluster::CREATE_JOIN_TOKEN, (), &body, Some(key)).await
     }
 
     /// Lists all nodes.
@@ -74,12 +70,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn remove_node(
-        &self,
-        node: NodeId,
-        loses_data: bool,
-        key: &str,
-    ) -> Result<(), Error> {
+    pub async fn remove_node(&self, node: NodeId, loses_data: bool, key: &str) -> Result<(), Error> {
         let mut path = nodes::DELETE.path_to(&node);
         if loses_data {
             path.push_str("?lose_data=true");
@@ -101,13 +92,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn renew_certificate(
-        &self,
-        signing_request: &str,
-    ) -> Result<CertificateAnswer, Error> {
-        let body = CertificateRequest {
-            signing_request: signing_request.to_owned(),
-        };
+    pub async fn renew_certificate(&self, signing_request: &str) -> Result<CertificateAnswer, Error> {
+        let body = CertificateRequest { signing_request: signing_request.to_owned() };
         self.change(&nodes::RENEW, (), &body, None).await
     }
 
@@ -123,13 +109,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn watch_assignment(
-        &self,
-        node: NodeId,
-        after: Generation,
-    ) -> Result<Option<Assignment>, Error> {
-        self.watch(&nodes::ASSIGNMENT, node, WatchQuery::after(after))
-            .await
+    pub async fn watch_assignment(&self, node: NodeId, after: Generation) -> Result<Option<Assignment>, Error> {
+        self.watch(&nodes::ASSIGNMENT, node, WatchQuery::after(after)).await
     }
 
     /// Sends a node's report to the leader.
@@ -138,8 +119,6 @@ impl Client {
     /// See [`Error`].
     pub async fn report(&self, report: &Report) -> Result<Acknowledgement, Error> {
         let answer = self.transport.report(&nodes::REPORT, report).await?;
-        Ok(Acknowledgement {
-            is_draining: answer.headers().contains_key(DRAINING),
-        })
+        Ok(Acknowledgement { is_draining: answer.headers().contains_key(DRAINING) })
     }
 }

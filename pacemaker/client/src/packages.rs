@@ -49,13 +49,7 @@ impl Client {
         let path = packages::LOOK_UP.path_to(digest);
         let response = self
             .transport
-            .send(
-                action,
-                Method::HEAD,
-                &path,
-                RetryPolicy::OneRound,
-                |request| request.timeout(ANSWER_TIMEOUT),
-            )
+            .send(action, Method::HEAD, &path, RetryPolicy::OneRound, |request| request.timeout(ANSWER_TIMEOUT))
             .await?;
         if response.status() == StatusCode::NOT_FOUND {
             return Ok(Stored::Part(upload_offset(&response).unwrap_or(0)));
@@ -93,19 +87,12 @@ impl Client {
                 }
                 Ok(Stored::Part(_)) => None,
                 // Another upload of the same package is further along.
-                Err(Error::Refused { ref problem, .. })
-                    if problem.code == ProblemCode::OffsetMismatch =>
-                {
-                    None
-                }
+                Err(Error::Refused { ref problem, .. }) if problem.code == ProblemCode::OffsetMismatch => None,
                 Err(error) => Some(error),
             };
             match error {
                 None if attempts >= UPLOAD_ATTEMPTS => {
-                    return Err(Error::UploadStuck {
-                        digest: package.digest.clone(),
-                        attempts,
-                    });
+                    return Err(Error::UploadStuck { digest: package.digest.clone(), attempts });
                 }
                 None => attempts += 1,
                 // A pacemaker is restarting, or the leader has changed.
@@ -149,14 +136,9 @@ impl Client {
         sent: Arc<AtomicU64>,
     ) -> Result<Stored, Error> {
         let action = packages::UPLOAD.action;
-        let wrap = |source| Error::File {
-            path: path.to_owned(),
-            source,
-        };
+        let wrap = |source| Error::File { path: path.to_owned(), source };
         let mut file = tokio::fs::File::open(path).await.map_err(wrap)?;
-        file.seek(std::io::SeekFrom::Start(offset))
-            .await
-            .map_err(wrap)?;
+        file.seek(std::io::SeekFrom::Start(offset)).await.map_err(wrap)?;
         let chunks = ReaderStream::with_capacity(file, READ_BYTES).inspect_ok(move |chunk| {
             sent.fetch_add(chunk.len() as u64, Ordering::Relaxed);
         });
@@ -164,23 +146,11 @@ impl Client {
         let url = packages::UPLOAD.path_to(&package.digest);
         let response = self
             .transport
-            .send(
-                action,
-                Method::PUT,
-                &url,
-                RetryPolicy::OneRound,
-                |request| {
-                    // On a retry, the body is empty; the upload then resumes at the offset that the answer reports.
-                    let body = body
-                        .lock()
-                        .map_or(None, |mut body| body.take())
-                        .unwrap_or_default();
-                    request
-                        .header(UPLOAD_OFFSET, offset)
-                        .header(UPLOAD_LENGTH, package.size)
-                        .body(body)
-                },
-            )
+            .send(action, Method::PUT, &url, RetryPolicy::OneRound, |request| {
+                // On a retry, the body is empty; the upload then resumes at the offset that the answer reports.
+                let body = body.lock().map_or(None, |mut body| body.take()).unwrap_or_default();
+                request.header(UPLOAD_OFFSET, offset).header(UPLOAD_LENGTH, package.size).body(body)
+            })
             .await?;
         let response = accept(action, response).await?;
         // The body was shorter than announced: it was empty, or the file has shrunk.
@@ -203,25 +173,12 @@ impl Client {
         let path = packages::DOWNLOAD.path_to(digest);
         let response = self
             .transport
-            .send(
-                action,
-                Method::GET,
-                &path,
-                RetryPolicy::OneRound,
-                |request| {
-                    if offset == 0 {
-                        request
-                    } else {
-                        request.header("range", format!("bytes={offset}-"))
-                    }
-                },
-            )
+            .send(action, Method::GET, &path, RetryPolicy::OneRound, |request| {
+                if offset == 0 { request } else { request.header("range", format!("bytes={offset}-")) }
+            })
             .await?;
         let response = accept(action, response).await?;
-        Ok(response
-            .bytes_stream()
-            .map_err(move |source| Error::Answer { action, source })
-            .boxed())
+        Ok(response.bytes_stream().map_err(move |source| Error::Answer { action, source }).boxed())
     }
 }
 
@@ -238,13 +195,7 @@ async fn with_progress<Work: Future>(work: Work, report: impl Fn()) -> Work::Out
 }
 
 fn upload_offset(response: &reqwest::Response) -> Option<u64> {
-    response
-        .headers()
-        .get(UPLOAD_OFFSET)?
-        .to_str()
-        .ok()?
-        .parse()
-        .ok()
+    response.headers().get(UPLOAD_OFFSET)?.to_str().ok()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -292,10 +243,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("package");
         std::fs::File::create(&file).unwrap().set_len(SIZE).unwrap();
-        let package = PackageReference {
-            digest: Digest::of(b""),
-            size: SIZE,
-        };
+        let package = PackageReference { digest: Digest::of(b""), size: SIZE };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let progressed = Arc::new(Notify::new());

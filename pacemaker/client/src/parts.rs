@@ -32,10 +32,7 @@ pub fn parts_of(package: impl Read) -> io::Result<Vec<Part>> {
     let parts = StreamCDC::new(package, min, average, max);
     let parts = parts.map(|part| {
         let data = part.map_err(io::Error::from)?.data;
-        Ok(Part {
-            length: data.len() as u64,
-            digest: Digest::of(&data),
-        })
+        Ok(Part { length: data.len() as u64, digest: Digest::of(&data) })
     });
     parts.collect()
 }
@@ -52,9 +49,7 @@ impl Client {
         package: &PackageReference,
         file: &Path,
     ) -> Result<bool, Error> {
-        let known = self
-            .get(&packages::SOURCE, application, &NoQuery {})
-            .await?;
+        let known = self.get(&packages::SOURCE, application, &NoQuery {}).await?;
         let path = file.to_owned();
         let composing = host::spawn_blocking(move || {
             let recipe = Recipe::of(&known, &parts_of(File::open(&path)?)?);
@@ -63,22 +58,14 @@ impl Client {
             is_worth_it.then(|| body(&recipe, &path)).transpose()
         });
         let composed = composing.await.unwrap_or_else(|error| Err(error.into()));
-        let composed = composed.map_err(|source| Error::File {
-            path: PathBuf::from(file),
-            source,
-        })?;
+        let composed = composed.map_err(|source| Error::File { path: PathBuf::from(file), source })?;
         let Some(body) = composed else {
             return Ok(false);
         };
         let action = packages::ASSEMBLE.action;
         let url = packages::ASSEMBLE.path_to(&(application, package.digest.clone()));
-        let sending = self.transport.send(
-            action,
-            Method::PUT,
-            &url,
-            RetryPolicy::OneRound,
-            |request| request.body(body.clone()),
-        );
+        let sending =
+            self.transport.send(action, Method::PUT, &url, RetryPolicy::OneRound, |request| request.body(body.clone()));
         accept(action, sending.await?).await?;
         Ok(true)
     }
@@ -107,8 +94,7 @@ mod tests {
     #[test]
     fn insertion_changes_at_most_two_parts() {
         // Numbers without repetition.
-        let numbers =
-            (0_u32..200_000).flat_map(|number| number.wrapping_mul(2_654_435_761).to_be_bytes());
+        let numbers = (0_u32..200_000).flat_map(|number| number.wrapping_mul(2_654_435_761).to_be_bytes());
         let before: Vec<u8> = numbers.collect();
         let mut after = before.clone();
         after.splice(400_000..400_000, *b"something new");

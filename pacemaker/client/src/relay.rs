@@ -48,13 +48,7 @@ impl Relay {
             Some(tls) => anonymous_pool(&tls.identity().authority)?,
             None => plain_pool()?,
         };
-        Ok(Self {
-            pacemakers,
-            http,
-            found: Mutex::default(),
-            rotation: AtomicUsize::new(0),
-            key: Mutex::default(),
-        })
+        Ok(Self { pacemakers, http, found: Mutex::default(), rotation: AtomicUsize::new(0), key: Mutex::default() })
     }
 
     /// Forwards a request from this address to a pacemaker that is ready, and returns the answer unchanged.
@@ -70,17 +64,13 @@ impl Relay {
         let endpoint = self.ready().await?;
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-        parts.uri = format!("{endpoint}{path}")
-            .parse()
-            .map_err(|error| configuration(&endpoint, error))?;
+        parts.uri = format!("{endpoint}{path}").parse().map_err(|error| configuration(&endpoint, error))?;
         let protocol = parts.headers.remove(UPGRADE);
         for header in [HOST, CONNECTION, TRANSFER_ENCODING] {
             parts.headers.remove(header);
         }
         // The console's terminal needs a WebSocket. Other protocols are only for pacemakers.
-        if let Some(protocol) =
-            protocol.filter(|one| one.as_bytes().eq_ignore_ascii_case(b"websocket"))
-        {
+        if let Some(protocol) = protocol.filter(|one| one.as_bytes().eq_ignore_ascii_case(b"websocket")) {
             parts.headers.insert(CONNECTION, UPGRADE.into());
             parts.headers.insert(UPGRADE, protocol);
         }
@@ -89,17 +79,12 @@ impl Relay {
             // Without a key, the pacemaker still learns that the request came through a router.
             let key = self.key().await.unwrap_or_default();
             let value = HeaderValue::from_str(&format!("{visitor} {}", key.reveal()));
-            let mut value =
-                value.map_err(|error| configuration("the key for forwarding requests", error))?;
+            let mut value = value.map_err(|error| configuration("the key for forwarding requests", error))?;
             value.set_sensitive(true);
             parts.headers.insert(VISITOR, value);
         }
         parts.version = http::Version::default();
-        let unreachable = |source| Error::Unreachable {
-            endpoint: endpoint.clone(),
-            action: ACTION,
-            source,
-        };
+        let unreachable = |source| Error::Unreachable { endpoint: endpoint.clone(), action: ACTION, source };
         let request = reqwest::Request::try_from(http::Request::from_parts(parts, body));
         let answer = self.http.execute(request.map_err(unreachable)?).await;
         let answer = answer.map_err(|error| {
@@ -119,16 +104,11 @@ impl Relay {
     async fn key(&self) -> Option<Secret> {
         let lock = || self.key.lock();
         let cached = lock().clone();
-        let (cached, is_fresh) =
-            cached.map_or((None, false), |(key, at)| (key, at.elapsed() < KEY_TTL));
+        let (cached, is_fresh) = cached.map_or((None, false), |(key, at)| (key, at.elapsed() < KEY_TTL));
         if is_fresh {
             return cached;
         }
-        let key = match self
-            .pacemakers
-            .get(&nodes::API_PROXY_KEY, (), &NoQuery {})
-            .await
-        {
+        let key = match self.pacemakers.get(&nodes::API_PROXY_KEY, (), &NoQuery {}).await {
             Ok(reported) => Some(reported.key),
             Err(error) => {
                 tracing::debug!(%error, "could not get the key for forwarding requests");
@@ -160,13 +140,7 @@ impl Relay {
                     *self.found.lock() = found;
                     return Ok(endpoint);
                 }
-                Err(source) => {
-                    last = Error::Unreachable {
-                        endpoint,
-                        action: "find a pacemaker",
-                        source,
-                    }
-                }
+                Err(source) => last = Error::Unreachable { endpoint, action: "find a pacemaker", source },
             }
         }
         Err(last)

@@ -77,36 +77,22 @@ struct RequestLine<'a> {
 
 impl Transport {
     /// Authenticates with a bearer token.
-    pub(crate) fn with_token(
-        endpoints: &[String],
-        token: &str,
-        authority: Option<&str>,
-    ) -> Result<Self, Error> {
+    pub(crate) fn with_token(endpoints: &[String], token: &str, authority: Option<&str>) -> Result<Self, Error> {
         let route = Route::new(endpoints)?;
         // The error does not contain the token.
-        let mut authorization = HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|error| configuration("the token", error))?;
+        let mut authorization =
+            HeaderValue::from_str(&format!("Bearer {token}")).map_err(|error| configuration("the token", error))?;
         authorization.set_sensitive(true);
         let http = match authority {
             Some(authority) => Http::pinned(endpoints, authority)?,
             None => Http::plain(endpoints)?,
         };
-        Ok(Self {
-            http,
-            route,
-            authorization: Some(authorization),
-            report_point: None,
-        })
+        Ok(Self { http, route, authorization: Some(authorization), report_point: None })
     }
 
     /// Authenticates with a node's certificate.
     pub(crate) fn with_tls(endpoints: &[String], tls: &Tls) -> Result<Self, Error> {
-        Ok(Self {
-            route: Route::new(endpoints)?,
-            http: Http::for_node(tls)?,
-            authorization: None,
-            report_point: None,
-        })
+        Ok(Self { route: Route::new(endpoints)?, http: Http::for_node(tls)?, authorization: None, report_point: None })
     }
 
     /// Knows only the authority: for joining.
@@ -150,16 +136,7 @@ impl Transport {
         policy: RetryPolicy,
         build: impl Fn(RequestBuilder) -> RequestBuilder + Sync,
     ) -> Result<Response, Error> {
-        self.rounds(
-            action,
-            RequestLine {
-                method: &method,
-                path,
-            },
-            policy,
-            &build,
-        )
-        .await
+        self.rounds(action, RequestLine { method: &method, path }, policy, &build).await
     }
 
     async fn rounds(
@@ -202,26 +179,18 @@ impl Transport {
         let mut failed = None;
         let mut candidates = self.route.candidates().into_iter().peekable();
         while let Some(candidate) = candidates.next() {
-            let timeout = if candidates.peek().is_some() {
-                ANSWER_TIMEOUT
-            } else {
-                LAST_ANSWER_TIMEOUT
-            };
+            let timeout = if candidates.peek().is_some() { ANSWER_TIMEOUT } else { LAST_ANSWER_TIMEOUT };
             let build = |request: RequestBuilder| match policy {
                 RetryPolicy::OneRound => build(request),
                 RetryPolicy::UntilSettled => build(request.timeout(timeout)),
             };
-            match self
-                .send_to(&http, &candidate, action, method, path, &build)
-                .await
-            {
+            match self.send_to(&http, &candidate, action, method, path, &build).await {
                 Ok(response) if response.status() == StatusCode::SERVICE_UNAVAILABLE => {
                     busy = Some(response);
                 }
                 // An upload can go to another pacemaker with free disk space; a change always goes to the leader.
                 Ok(response)
-                    if response.status() == StatusCode::INSUFFICIENT_STORAGE
-                        && policy == RetryPolicy::OneRound =>
+                    if response.status() == StatusCode::INSUFFICIENT_STORAGE && policy == RetryPolicy::OneRound =>
                 {
                     full = Some(response);
                 }
@@ -232,9 +201,7 @@ impl Transport {
                 Ok(response) => {
                     self.route.prefer(&candidate);
                     let points = response.headers().get_all(RETURN_POINT).iter();
-                    for (text, report) in
-                        points.filter_map(|text| text.to_str().ok().zip(self.report_point))
-                    {
+                    for (text, report) in points.filter_map(|text| text.to_str().ok().zip(self.report_point)) {
                         report(text);
                     }
                     return Ok(response);
@@ -259,20 +226,12 @@ impl Transport {
         build: BuildRequest<'_>,
     ) -> Result<Response, Error> {
         let endpoint = &candidate.endpoint;
-        let mut request = http
-            .request(method.clone(), format!("{endpoint}{path}"))
-            .header(RELEASE, ProtocolVersion::CURRENT.0);
+        let mut request =
+            http.request(method.clone(), format!("{endpoint}{path}")).header(RELEASE, ProtocolVersion::CURRENT.0);
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        build(request)
-            .send()
-            .await
-            .map_err(|source| Error::Unreachable {
-                endpoint: endpoint.clone(),
-                action,
-                source,
-            })
+        build(request).send().await.map_err(|source| Error::Unreachable { endpoint: endpoint.clone(), action, source })
     }
 
     /// Reads a JSON document.
@@ -283,11 +242,7 @@ impl Transport {
         query: &(impl Serialize + Sync),
     ) -> Result<T, Error> {
         let policy = RetryPolicy::UntilSettled;
-        let response = self
-            .send(action, Method::GET, path, policy, |request| {
-                request.query(query)
-            })
-            .await?;
+        let response = self.send(action, Method::GET, path, policy, |request| request.query(query)).await?;
         read_json(action, accept(action, response).await?).await
     }
 
@@ -318,11 +273,8 @@ impl Transport {
         query: &(impl Serialize + Sync),
     ) -> Result<Option<T>, Error> {
         let policy = RetryPolicy::OneRound;
-        let response = self
-            .send(action, Method::GET, path, policy, |request| {
-                request.query(query).timeout(WATCH_TIMEOUT)
-            })
-            .await?;
+        let response =
+            self.send(action, Method::GET, path, policy, |request| request.query(query).timeout(WATCH_TIMEOUT)).await?;
         let response = accept(action, response).await?;
         if response.status() == StatusCode::NO_CONTENT {
             return Ok(None);
@@ -351,13 +303,9 @@ impl Transport {
             }
         };
         let response = loop {
-            let response = self
-                .send(action, method.clone(), path, policy, build)
-                .await?;
+            let response = self.send(action, method.clone(), path, policy, build).await?;
             // The pacemaker has waited a moment for the backups of a protected application, which are not done yet.
-            if response.status() != StatusCode::CONFLICT
-                || !response.headers().contains_key(RETRY_AFTER)
-            {
+            if response.status() != StatusCode::CONFLICT || !response.headers().contains_key(RETRY_AFTER) {
                 break response;
             }
         };
@@ -372,16 +320,9 @@ impl Transport {
     ) -> Result<Response, Error> {
         let (action, path) = (endpoint.action, endpoint.path);
         let policy = RetryPolicy::OneRound;
-        let timeout = if self.route.has_several() {
-            REPORT_TIMEOUT
-        } else {
-            ANSWER_TIMEOUT
-        };
-        let response = self
-            .send(action, Method::POST, path, policy, |request| {
-                request.json(body).timeout(timeout)
-            })
-            .await?;
+        let timeout = if self.route.has_several() { REPORT_TIMEOUT } else { ANSWER_TIMEOUT };
+        let response =
+            self.send(action, Method::POST, path, policy, |request| request.json(body).timeout(timeout)).await?;
         accept(action, response).await
     }
 }
@@ -404,10 +345,7 @@ pub(crate) async fn accept(action: &'static str, response: Response) -> Result<R
         ));
         return Err(Error::Refused { action, problem });
     }
-    let text = response
-        .text()
-        .await
-        .map_err(|source| Error::Answer { action, source })?;
+    let text = response.text().await.map_err(|source| Error::Answer { action, source })?;
     let problem = serde_json::from_str::<Problem>(&text).unwrap_or_else(|_| {
         let excerpt: String = text.chars().take(ERROR_TEXT_MAX_CHARACTERS).collect();
         Problem::new(
@@ -417,31 +355,16 @@ pub(crate) async fn accept(action: &'static str, response: Response) -> Result<R
             excerpt,
         )
     });
-    Err(Error::Refused {
-        action,
-        problem: Box::new(problem),
-    })
+    Err(Error::Refused { action, problem: Box::new(problem) })
 }
 
 /// Reads a JSON answer.
-pub(crate) async fn read_json<T: DeserializeOwned>(
-    action: &'static str,
-    response: Response,
-) -> Result<T, Error> {
-    response
-        .json()
-        .await
-        .map_err(|source| Error::Answer { action, source })
+pub(crate) async fn read_json<T: DeserializeOwned>(action: &'static str, response: Response) -> Result<T, Error> {
+    response.json().await.map_err(|source| Error::Answer { action, source })
 }
 
-pub(crate) fn configuration(
-    what: &str,
-    source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
-) -> Error {
-    Error::Configuration {
-        endpoint: what.to_owned(),
-        source: source.into(),
-    }
+pub(crate) fn configuration(what: &str, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    Error::Configuration { endpoint: what.to_owned(), source: source.into() }
 }
 
 /// The method of an endpoint, for reqwest.

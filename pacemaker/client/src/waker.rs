@@ -40,16 +40,10 @@ pub struct Waker {
 impl Waker {
     /// Uses these connections, with the token if they have no certificates.
     pub fn new(connections: Connections, token: &Secret) -> Self {
-        let mut authorization = HeaderValue::from_str(&format!("Bearer {}", token.reveal()))
-            .ok()
-            .filter(|_| !connections.is_tls());
-        authorization
-            .iter_mut()
-            .for_each(|value| value.set_sensitive(true));
-        Self {
-            connections,
-            authorization,
-        }
+        let mut authorization =
+            HeaderValue::from_str(&format!("Bearer {}", token.reveal())).ok().filter(|_| !connections.is_tls());
+        authorization.iter_mut().for_each(|value| value.set_sensitive(true));
+        Self { connections, authorization }
     }
 
     /// Waits for as long as the instance needs to start. Returns true if its heart has promised to keep it awake.
@@ -66,10 +60,8 @@ impl Waker {
             }
             // Unlike the API, tunnels accept expired certificates.
             let dialer = self.connections.dialer();
-            let (woken, is_asleep) = tokio::join!(
-                timeout(REFUSAL_TIMEOUT, dialer.wake(instance, address.ip())),
-                self.is_asleep(address),
-            );
+            let (woken, is_asleep) =
+                tokio::join!(timeout(REFUSAL_TIMEOUT, dialer.wake(instance, address.ip())), self.is_asleep(address),);
             if matches!(woken, Ok(Ok(()))) {
                 return true;
             }
@@ -88,41 +80,25 @@ impl Waker {
             Ok(Ok(mut stream)) => {
                 matches!(timeout(CLOSE_TIMEOUT, stream.read_u8()).await, Ok(Err(_)))
             }
-            Ok(Err(error)) => matches!(
-                error.kind(),
-                ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset
-            ),
+            Ok(Err(error)) => matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset),
             Err(_elapsed) => false,
         }
     }
 
     async fn send_wake(&self, instance: InstanceId, sleep: &Sleep) -> Result<bool, String> {
-        let client = self
-            .connections
-            .to(sleep.node)
-            .map_err(|error| error_chain(&error))?;
+        let client = self.connections.to(sleep.node).map_err(|error| error_chain(&error))?;
         let path = WAKE_PATH.replace("{instance}", &instance.to_string());
-        let headers = self
-            .authorization
-            .iter()
-            .map(|value| (AUTHORIZATION, value.clone()));
+        let headers = self.authorization.iter().map(|value| (AUTHORIZATION, value.clone()));
         let api = sleep.api.trim_end_matches('/');
-        let request = client
-            .post(format!("{api}{path}"))
-            .headers(headers.collect());
+        let request = client.post(format!("{api}{path}")).headers(headers.collect());
         // A start may take long, but a frozen agent must not delay the requests of a running instance.
         let freeze = async {
             loop {
                 host::delay(PING_TIMEOUT).await;
-                client
-                    .get(format!("{api}/healthz"))
-                    .timeout(PING_TIMEOUT)
-                    .send()
-                    .await?;
+                client.get(format!("{api}/healthz")).timeout(PING_TIMEOUT).send().await?;
             }
         };
-        let response =
-            tokio::select! { response = request.send() => response, frozen = freeze => frozen };
+        let response = tokio::select! { response = request.send() => response, frozen = freeze => frozen };
         let status = response.map_err(|error| error_chain(&error))?.status();
         if status.is_server_error() {
             return Err(status.to_string());
@@ -143,22 +119,13 @@ mod tests {
     /// Wakes the instance at `address` through an agent that dies during the first request, and then returns.
     async fn wake_during_restart(address: SocketAddr) -> bool {
         let agent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let sleep = Sleep {
-            node: NodeId(1),
-            api: format!("http://{}", agent.local_addr().unwrap()),
-            after: Span::seconds(5),
-        };
+        let sleep =
+            Sleep { node: NodeId(1), api: format!("http://{}", agent.local_addr().unwrap()), after: Span::seconds(5) };
         tokio::spawn(async move {
             drop(agent.accept().await.unwrap());
             let (mut client, _) = agent.accept().await.unwrap();
-            client
-                .read_buf(&mut Vec::with_capacity(1024))
-                .await
-                .unwrap();
-            client
-                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
-                .await
-                .unwrap();
+            client.read_buf(&mut Vec::with_capacity(1024)).await.unwrap();
+            client.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
         });
         let token = Secret::new("token".to_owned());
         let waker = Waker::new(Connections::new(None), &token);

@@ -17,14 +17,12 @@ use common::api::applications::RESTART;
 use common::api::comparison::{Difference, DryRun, comparison_id, dry_run_path};
 use common::api::logs::{LOG_TIMES, LogSearch, LogTimes, SEARCH, TIMES_MAX};
 use common::api::{
-    Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, ProblemCode, STALE, Text,
-    Watch, WatchQuery,
+    Endpoint, Form, Json, LOG_END, LOG_OFFSET, Names, NoQuery, Problem, ProblemCode, STALE, Text, Watch, WatchQuery,
 };
 use common::id::ApplicationId;
 use futures_util::TryStreamExt as _;
 use http::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue,
-    TRANSFER_ENCODING, UPGRADE,
+    ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue, TRANSFER_ENCODING, UPGRADE,
 };
 use http::request::Parts;
 use http::{Extensions, StatusCode};
@@ -85,10 +83,7 @@ pub(crate) struct Refusal(pub(crate) Problem, pub(crate) Option<Box<[Difference]
 impl Refusal {
     /// An error of the console itself.
     pub(crate) fn new(status: StatusCode, title: &str, detail: impl Into<String>) -> Self {
-        Self(
-            Problem::new(status.as_u16(), "console", title, detail),
-            None,
-        )
+        Self(Problem::new(status.as_u16(), "console", title, detail), None)
     }
 
     /// The refusal of a value that the visitor entered.
@@ -98,11 +93,7 @@ impl Refusal {
 
     /// The refusal of a change until the visitor has seen its effects.
     pub(crate) fn unconfirmed(comparison: Vec<Difference>) -> Self {
-        let Self(problem, _) = Self::new(
-            StatusCode::CONFLICT,
-            "Nothing was changed.",
-            "This needs a confirmation.",
-        );
+        let Self(problem, _) = Self::new(StatusCode::CONFLICT, "Nothing was changed.", "This needs a confirmation.");
         Self(problem, Some(comparison.into()))
     }
 
@@ -114,11 +105,7 @@ impl Refusal {
 
     /// The error of a command that ran for a page.
     pub(crate) fn command_failed(error: &std::io::Error) -> Self {
-        Self::new(
-            StatusCode::BAD_GATEWAY,
-            "The command failed.",
-            error.to_string(),
-        )
+        Self::new(StatusCode::BAD_GATEWAY, "The command failed.", error.to_string())
     }
 
     /// True if the visitor has to sign in, or sign in again.
@@ -176,21 +163,10 @@ pub(crate) struct LogPart {
 impl FromRequestParts<Arc<Console>> for Visitor {
     type Rejection = Infallible;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        console: &Arc<Console>,
-    ) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, console: &Arc<Console>) -> Result<Self, Infallible> {
         let token = session::token_of(&parts.headers);
         let mut headers = parts.headers.clone();
-        for name in [
-            ACCEPT,
-            AUTHORIZATION,
-            CONTENT_LENGTH,
-            CONTENT_TYPE,
-            COOKIE,
-            TRANSFER_ENCODING,
-            UPGRADE,
-        ] {
+        for name in [ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, TRANSFER_ENCODING, UPGRADE] {
             headers.remove(name);
         }
         Ok(Self {
@@ -271,10 +247,7 @@ impl Visitor {
 
     /// Waits only briefly for optional data, which is slow when a node is down. The page appears without it and
     /// receives it while it is open.
-    pub(crate) async fn best_effort<T>(
-        &self,
-        request: impl Future<Output = PageResult<T>>,
-    ) -> Option<T> {
+    pub(crate) async fn best_effort<T>(&self, request: impl Future<Output = PageResult<T>>) -> Option<T> {
         if self.is_watching {
             return request.await.ok();
         }
@@ -295,8 +268,7 @@ impl Visitor {
         A: ReadableResponse,
     {
         if endpoint.is_compared {
-            self.require_consent(self.json_request(endpoint, &names, body)?)
-                .await?;
+            self.require_consent(self.json_request(endpoint, &names, body)?).await?;
         }
         let deadline = Instant::now() + POINT_TIMEOUT;
         loop {
@@ -304,8 +276,7 @@ impl Visitor {
             match self.fetch(request).await {
                 // The API has already waited a moment for the backups.
                 Err(Refusal(problem, _))
-                    if problem.code == ProblemCode::ReturnPointPending
-                        && Instant::now() < deadline => {}
+                    if problem.code == ProblemCode::ReturnPointPending && Instant::now() < deadline => {}
                 outcome => return read::<A>(&outcome?.1),
             }
         }
@@ -317,8 +288,7 @@ impl Visitor {
         if view.current.is_none() || view.job.is_some() {
             return Ok(());
         }
-        self.require_consent(self.json_request(&RESTART, &view.id, &())?)
-            .await
+        self.require_consent(self.json_request(&RESTART, &view.id, &())?).await
     }
 
     /// Asks what a request would do, and refuses if the visitor has yet to confirm that.
@@ -327,8 +297,7 @@ impl Visitor {
         *request.uri_mut() = uri.map_err(|error| internal_error(&error))?;
         let (_, body) = self.fetch(request).await?;
         let comparison = read::<Json<DryRun>>(&body)?.comparison;
-        let is_reviewed =
-            self.consent.review.is_some() || comparison.iter().any(Difference::needs_consent);
+        let is_reviewed = self.consent.review.is_some() || comparison.iter().any(Difference::needs_consent);
         if is_reviewed && comparison_id(&comparison).as_str() != self.consent.confirms {
             return Err(Refusal::unconfirmed(comparison));
         }
@@ -349,12 +318,7 @@ impl Visitor {
     }
 
     /// Sends a removal, with its options as the query.
-    pub(crate) async fn remove<P, Q>(
-        &self,
-        endpoint: &Endpoint<P, Q, (), ()>,
-        names: P,
-        query: &Q,
-    ) -> PageResult<()>
+    pub(crate) async fn remove<P, Q>(&self, endpoint: &Endpoint<P, Q, (), ()>, names: P, query: &Q) -> PageResult<()>
     where
         P: Names,
         Q: Serialize,
@@ -370,22 +334,13 @@ impl Visitor {
         names: &P,
         body: Body,
     ) -> PageResult<Body> {
-        self.open(self.request(endpoint, names, &NoQuery {}, body)?)
-            .await
+        self.open(self.request(endpoint, names, &NoQuery {}, body)?).await
     }
 
     /// Searches the logs of an application.
-    pub(crate) async fn search_logs(
-        &self,
-        id: ApplicationId,
-        search: &LogSearch,
-    ) -> PageResult<LogEntries> {
-        let body = self
-            .open(self.request(&SEARCH, &id, search, Body::empty())?)
-            .await?;
-        Ok(log_entries(
-            body.into_data_stream().map_err(std::io::Error::other),
-        ))
+    pub(crate) async fn search_logs(&self, id: ApplicationId, search: &LogSearch) -> PageResult<LogEntries> {
+        let body = self.open(self.request(&SEARCH, &id, search, Body::empty())?).await?;
+        Ok(log_entries(body.into_data_stream().map_err(std::io::Error::other)))
     }
 
     async fn open(&self, request: Request) -> PageResult<Body> {
@@ -417,9 +372,7 @@ impl Visitor {
         let (headers, bytes) = self.fetch(request).await?;
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
         Ok(LogPart {
-            next: header(LOG_OFFSET)
-                .and_then(|offset| offset.parse().ok())
-                .unwrap_or(0),
+            next: header(LOG_OFFSET).and_then(|offset| offset.parse().ok()).unwrap_or(0),
             is_end: header(LOG_END) == Some("true"),
             times: LogTimes::parse(header(LOG_TIMES).unwrap_or_default()),
             bytes,
@@ -469,9 +422,7 @@ impl Visitor {
 
     async fn read_all(&self, answer: Response) -> PageResult<(HeaderMap, Bytes)> {
         let (parts, body) = answer.into_parts();
-        let body = to_bytes(body, ANSWER_MAX_BYTES)
-            .await
-            .map_err(|error| internal_error(&error))?;
+        let body = to_bytes(body, ANSWER_MAX_BYTES).await.map_err(|error| internal_error(&error))?;
         if parts.status.is_success() {
             if parts.headers.contains_key(STALE) {
                 self.has_seen_stale.store(true, Ordering::Relaxed);
@@ -484,10 +435,7 @@ impl Visitor {
 
 /// The error in an answer without a success status.
 fn refusal(body: &[u8]) -> Refusal {
-    serde_json::from_slice(body).map_or_else(
-        |error| internal_error(&error),
-        |problem| Refusal(problem, None),
-    )
+    serde_json::from_slice(body).map_or_else(|error| internal_error(&error), |problem| Refusal(problem, None))
 }
 
 fn read<A: ReadableResponse>(body: &[u8]) -> PageResult<A::Value> {

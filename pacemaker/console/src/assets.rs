@@ -32,11 +32,8 @@ pub(crate) static SCRIPT: Asset = Asset {
         include_str!("../assets/terminal.js")
     ),
 };
-pub(crate) static ICON: Asset = Asset {
-    path: "/assets/icon.svg",
-    content_type: "image/svg+xml",
-    text: include_str!("../assets/icon.svg"),
-};
+pub(crate) static ICON: Asset =
+    Asset { path: "/assets/icon.svg", content_type: "image/svg+xml", text: include_str!("../assets/icon.svg") };
 
 impl Asset {
     /// The URL, with a hash of the contents.
@@ -48,16 +45,8 @@ impl Asset {
 }
 
 pub(crate) fn routes() -> Router<Arc<Console>> {
-    [&STYLE, &SCRIPT, &ICON]
-        .into_iter()
-        .fold(Router::new(), |router, asset| {
-            let headers = [
-                (CONTENT_TYPE, asset.content_type),
-                (CACHE_CONTROL, "public, max-age=31536000, immutable"),
-            ];
-            router.route(
-                asset.path,
-                get(move || async move { (headers, asset.text) }),
-            )
-        })
+    [&STYLE, &SCRIPT, &ICON].into_iter().fold(Router::new(), |router, asset| {
+        let headers = [(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, "public, max-age=31536000, immutable")];
+        router.route(asset.path, get(move || async move { (headers, asset.text) }))
+    })
 }

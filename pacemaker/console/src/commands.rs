@@ -55,24 +55,19 @@ pub(crate) struct Step {
 
 impl Step {
     pub(crate) fn new(arguments: &[&str]) -> Self {
-        Self {
-            arguments: arguments.iter().map(|word| (*word).to_owned()).collect(),
-            input: stream::empty().boxed(),
-        }
+        Self { arguments: arguments.iter().map(|word| (*word).to_owned()).collect(), input: stream::empty().boxed() }
     }
 
     /// Adds an option, unless its value is empty. The value cannot be mistaken for another option.
     pub(crate) fn option(mut self, name: &str, value: &str) -> Self {
         let value = crate::labels::non_empty(value);
-        self.arguments
-            .extend(value.map(|value| format!("--{name}={value}")));
+        self.arguments.extend(value.map(|value| format!("--{name}={value}")));
         self
     }
 
     /// Adds the arguments that are not options, after which none can follow.
     pub(crate) fn operands(mut self, operands: &[&str]) -> Self {
-        self.arguments
-            .extend(["--"].iter().chain(operands).map(|word| (*word).to_owned()));
+        self.arguments.extend(["--"].iter().chain(operands).map(|word| (*word).to_owned()));
         self
     }
 
@@ -99,10 +94,7 @@ pub(crate) fn command_form(path: &str, content: &Markup) -> Markup {
 
 /// Reads the fields of such a form, and returns the file that follows them.
 pub(crate) async fn read_upload<T: DeserializeOwned>(body: Body) -> PageResult<(T, ByteStream)> {
-    let (mut chunks, mut fields) = (
-        body.into_data_stream().map_err(io::Error::other),
-        Vec::new(),
-    );
+    let (mut chunks, mut fields) = (body.into_data_stream().map_err(io::Error::other), Vec::new());
     let rest = loop {
         let Some(mut chunk) = chunks.try_next().await.map_err(invalid)? else {
             break Bytes::new();
@@ -201,11 +193,7 @@ pub(crate) fn respond(
             None => return,
         };
         // This fails if the browser has left.
-        drop(
-            sender
-                .send(Event::default().data(message.to_string()))
-                .await,
-        );
+        drop(sender.send(Event::default().data(message.to_string())).await);
     });
     live::events(receiver)
 }
@@ -214,46 +202,29 @@ impl Visitor {
     /// Starts `pm` with the visitor's rights.
     pub(crate) async fn run_pm(&self, mut step: Step) -> PageResult<FrameStream> {
         // With this, `pm` refuses a warning that the visitor has not confirmed.
-        if step
-            .arguments
-            .iter()
-            .take(1)
-            .any(|verb| verb == "deploy" || verb == "install")
-        {
-            step.arguments
-                .insert(1, format!("--confirms={}", self.consent.confirms));
+        if step.arguments.iter().take(1).any(|verb| verb == "deploy" || verb == "install") {
+            step.arguments.insert(1, format!("--confirms={}", self.consent.confirms));
         }
         let body = request_body(&json!(step.arguments), input_frames(step.input));
         self.stream(&SESSION, &(), body).await.map(frames_of)
     }
 
     /// Runs `pm` to its end, and reads its result or its error.
-    pub(crate) async fn ask_pm<T: DeserializeOwned + Default>(
-        &self,
-        mut step: Step,
-    ) -> CommandResult<T> {
+    pub(crate) async fn ask_pm<T: DeserializeOwned + Default>(&self, mut step: Step) -> CommandResult<T> {
         #[derive(Deserialize)]
         struct Printed {
             error: CommandFailure,
         }
         let options = step.arguments.iter().position(|word| word == "--");
-        step.arguments.insert(
-            options.unwrap_or(step.arguments.len()),
-            "--format=json".to_owned(),
-        );
+        step.arguments.insert(options.unwrap_or(step.arguments.len()), "--format=json".to_owned());
         let output = collect(self.run_pm(step).await?).await.map_err(|refusal| {
             let last_line = refusal.0.detail.lines().last().unwrap_or_default();
             serde_json::from_str::<Printed>(last_line)
                 .map_or_else(|_| refusal.into(), |printed| Box::new(printed.error))
         })?;
         // Some verbs have no result.
-        let result = serde_json::Deserializer::from_slice(&output)
-            .into_iter()
-            .next()
-            .transpose();
-        Ok(result
-            .map_err(|error| Refusal::command_failed(&error.into()))?
-            .unwrap_or_default())
+        let result = serde_json::Deserializer::from_slice(&output).into_iter().next().transpose();
+        Ok(result.map_err(|error| Refusal::command_failed(&error.into()))?.unwrap_or_default())
     }
 
     /// Starts a command in an application. `input` consists of frames.
@@ -263,49 +234,35 @@ impl Visitor {
         request: &RunRequest,
         input: ByteStream,
     ) -> PageResult<FrameStream> {
-        self.stream(&RUN, &id, request_body(&json!(request), input))
-            .await
-            .map(frames_of)
+        self.stream(&RUN, &id, request_body(&json!(request), input)).await.map(frames_of)
     }
 }
 
 /// All of a command's standard input as frames. An error must not look like its end, so it ends the request instead.
 pub(crate) fn input_frames(input: ByteStream) -> ByteStream {
-    let frames = input.map_ok(|bytes| {
-        bytes
-            .chunks(CHUNK_BYTES)
-            .flat_map(|chunk| frame(FrameKind::Input, chunk))
-            .collect()
-    });
+    let frames =
+        input.map_ok(|bytes| bytes.chunks(CHUNK_BYTES).flat_map(|chunk| frame(FrameKind::Input, chunk)).collect());
     // Ending the request would end the command, so keep it open.
-    frames
-        .chain(bytes_of(frame(FrameKind::InputEnd, &[])))
-        .chain(stream::pending())
-        .boxed()
+    frames.chain(bytes_of(frame(FrameKind::InputEnd, &[]))).chain(stream::pending()).boxed()
 }
 
 fn request_body(request: &serde_json::Value, frames: ByteStream) -> Body {
-    Body::from_stream(
-        bytes_of(frame(FrameKind::Begin, request.to_string().as_bytes())).chain(frames),
-    )
+    Body::from_stream(bytes_of(frame(FrameKind::Begin, request.to_string().as_bytes())).chain(frames))
 }
 
 fn frames_of(body: Body) -> FrameStream {
     let mut frames = Frames::default();
-    let batches = body
-        .into_data_stream()
-        .map_err(io::Error::other)
-        .map_ok(move |chunk| {
-            frames.push(&chunk);
-            let mut batch = Vec::new();
-            while let Some(next) = frames.next_frame().transpose() {
-                batch.push(next.map_err(io::Error::other));
-                if batch.last().is_some_and(Result::is_err) {
-                    break;
-                }
+    let batches = body.into_data_stream().map_err(io::Error::other).map_ok(move |chunk| {
+        frames.push(&chunk);
+        let mut batch = Vec::new();
+        while let Some(next) = frames.next_frame().transpose() {
+            batch.push(next.map_err(io::Error::other));
+            if batch.last().is_some_and(Result::is_err) {
+                break;
             }
-            stream::iter(batch)
-        });
+        }
+        stream::iter(batch)
+    });
     batches.try_flatten().boxed()
 }
 
@@ -334,11 +291,7 @@ pub(crate) fn output_of(frames: FrameStream) -> ByteStream {
 pub(crate) async fn collect(frames: FrameStream) -> PageResult<Vec<u8>> {
     let all = output_of(frames).try_fold(Vec::new(), |mut all, chunk| {
         all.extend(chunk);
-        ready(if all.len() > COLLECTED_MAX_BYTES {
-            Err(io::Error::other("the output is too large"))
-        } else {
-            Ok(all)
-        })
+        ready(if all.len() > COLLECTED_MAX_BYTES { Err(io::Error::other("the output is too large")) } else { Ok(all) })
     });
     all.await.map_err(|error| Refusal::command_failed(&error))
 }

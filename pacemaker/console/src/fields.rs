@@ -35,11 +35,7 @@ enum Control {
 
 /// A field for one line of text.
 pub(crate) fn field<'a>(label: &'a str, name: &'a str) -> Field<'a> {
-    Field {
-        label,
-        name,
-        ..Field::default()
-    }
+    Field { label, name, ..Field::default() }
 }
 
 impl<'a> Field<'a> {
@@ -49,10 +45,7 @@ impl<'a> Field<'a> {
     }
 
     pub(crate) fn placeholder(self, placeholder: &'a str) -> Self {
-        Self {
-            placeholder,
-            ..self
-        }
+        Self { placeholder, ..self }
     }
 
     pub(crate) fn hint(self, hint: &'a str) -> Self {
@@ -60,60 +53,32 @@ impl<'a> Field<'a> {
     }
 
     pub(crate) fn required(self) -> Self {
-        Self {
-            is_required: true,
-            ..self
-        }
+        Self { is_required: true, ..self }
     }
 
     /// Makes it an `input` of another type, such as `password` or `file`.
     pub(crate) fn input(self, kind: &'static str) -> Self {
-        Self {
-            control: Control::Input(kind),
-            ..self
-        }
+        Self { control: Control::Input(kind), ..self }
     }
 
     pub(crate) fn lines(self, rows: u8) -> Self {
-        Self {
-            control: Control::Lines(rows),
-            ..self
-        }
+        Self { control: Control::Lines(rows), ..self }
     }
 
     pub(crate) fn checkbox(self) -> Self {
-        Self {
-            control: Control::Checkbox,
-            ..self
-        }
+        Self { control: Control::Checkbox, ..self }
     }
 
     /// Makes it a choice between values, each with its label.
-    pub(crate) fn choice(
-        self,
-        options: impl IntoIterator<Item = (impl Display, impl Display)>,
-    ) -> Self {
-        let options = options
-            .into_iter()
-            .map(|(value, label)| (value.to_string(), label.to_string()));
-        Self {
-            control: Control::Choice(options.collect()),
-            ..self
-        }
+    pub(crate) fn choice(self, options: impl IntoIterator<Item = (impl Display, impl Display)>) -> Self {
+        let options = options.into_iter().map(|(value, label)| (value.to_string(), label.to_string()));
+        Self { control: Control::Choice(options.collect()), ..self }
     }
 }
 
 impl Render for Field<'_> {
     fn render(&self) -> Markup {
-        let Self {
-            label,
-            name,
-            control,
-            value,
-            placeholder,
-            hint,
-            is_required,
-        } = self;
+        let Self { label, name, control, value, placeholder, hint, is_required } = self;
         let placeholder = Some(placeholder).filter(|text| !text.is_empty());
         let input = |kind: &str| {
             html! {
@@ -164,12 +129,7 @@ pub(crate) fn action(path: &str, button: &str, question: &str, values: &[(&str, 
 }
 
 /// The same for a change whose comparison is always shown first, under a title.
-pub(crate) fn reviewed_action(
-    path: &str,
-    button: &str,
-    title: &str,
-    values: &[(&str, &str)],
-) -> Markup {
+pub(crate) fn reviewed_action(path: &str, button: &str, title: &str, values: &[(&str, &str)]) -> Markup {
     action(path, button, "", &[values, &[("review", title)]].concat())
 }
 
@@ -208,17 +168,12 @@ pub(crate) fn invalid(reason: impl Display) -> Refusal {
 
 /// Reads a value as it was typed.
 pub(crate) fn parse<T: FromStr<Err: Display>>(text: &str) -> PageResult<T> {
-    text.trim()
-        .parse()
-        .map_err(|error| invalid(format!("`{:.80}`: {error}", text.trim())))
+    text.trim().parse().map_err(|error| invalid(format!("`{:.80}`: {error}", text.trim())))
 }
 
 /// Reads values that are separated by commas or spaces.
 pub(crate) fn parse_all<T: FromStr<Err: Display>>(text: &str) -> PageResult<Vec<T>> {
-    text.replace(',', " ")
-        .split_whitespace()
-        .map(parse)
-        .collect()
+    text.replace(',', " ").split_whitespace().map(parse).collect()
 }
 
 /// The trimmed text of an optional field.
@@ -228,9 +183,5 @@ pub(crate) fn optional(text: &str) -> Option<String> {
 
 /// Values as one text.
 pub(crate) fn joined(values: &[impl Display], separator: &str) -> String {
-    values
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(separator)
+    values.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
 }

@@ -43,8 +43,7 @@ impl Resume {
     /// The position of the last event if the browser reconnects, otherwise that of the page.
     pub(crate) fn position<'a>(&'a self, headers: &'a HeaderMap) -> &'a str {
         let last = headers.get("last-event-id");
-        last.and_then(|last| last.to_str().ok())
-            .unwrap_or(&self.from)
+        last.and_then(|last| last.to_str().ok()).unwrap_or(&self.from)
     }
 }
 
@@ -78,18 +77,12 @@ pub(crate) fn sources(view: &ApplicationView, include_all: bool) -> Vec<Source> 
         true => view.gone.iter().collect(),
         false => view.last_gone(FAILURES_SHOWN),
     };
-    let gone = gone.into_iter().map(|gone| Source {
-        instance: gone.id,
-        instance_type: gone.instance_type.clone(),
-    });
+    let gone = gone.into_iter().map(|gone| Source { instance: gone.id, instance_type: gone.instance_type.clone() });
     let versions = view.versions.iter();
     let versions = versions.filter(|version| include_all || view.is_shown(version));
     let live = versions.flat_map(|version| &version.instance_types);
     let live = live.flat_map(|one| {
-        one.instances.iter().map(|instance| Source {
-            instance: instance.id,
-            instance_type: one.name.clone(),
-        })
+        one.instances.iter().map(|instance| Source { instance: instance.id, instance_type: one.name.clone() })
     });
     gone.chain(live).collect()
 }
@@ -126,9 +119,8 @@ impl Positions {
     /// Skips invalid parts, whose logs are read from the beginning.
     pub(crate) fn read(text: &str) -> Self {
         let parts = text.split('-').filter_map(|part| part.split_once('.'));
-        let parts = parts.filter_map(|(instance, offset)| {
-            Some((InstanceId(instance.parse().ok()?), offset.parse().ok()?))
-        });
+        let parts =
+            parts.filter_map(|(instance, offset)| Some((InstanceId(instance.parse().ok()?), offset.parse().ok()?)));
         Self(parts.collect())
     }
 }
@@ -191,22 +183,12 @@ async fn follow_job(visitor: Visitor, id: JobId, offset: u64, sender: &mpsc::Sen
 }
 
 /// Streams the logs of an application from these positions, including those of instances that start later.
-pub(crate) fn application(
-    visitor: Visitor,
-    id: ApplicationId,
-    filter: Filter,
-    positions: Positions,
-) -> Response {
+pub(crate) fn application(visitor: Visitor, id: ApplicationId, filter: Filter, positions: Positions) -> Response {
     let (sender, receiver) = mpsc::channel(QUEUE_SIZE);
     let visitor = visitor.watching();
     host::spawn(async move {
         let shutdown = visitor.console.shutdown.clone();
-        let follower = LogFollower {
-            visitor,
-            filter,
-            positions,
-            lines: BTreeMap::new(),
-        };
+        let follower = LogFollower { visitor, filter, positions, lines: BTreeMap::new() };
         tokio::select! {
             () = follower.run(id, &sender) => {}
             () = sender.closed() => {}
@@ -274,12 +256,7 @@ impl LogFollower {
     }
 
     /// Sends the lines of a piece; false if the browser has disconnected.
-    async fn show(
-        &mut self,
-        instance: InstanceId,
-        chunk: &LogPart,
-        sender: &mpsc::Sender<Event>,
-    ) -> bool {
+    async fn show(&mut self, instance: InstanceId, chunk: &LogPart, sender: &mpsc::Sender<Event>) -> bool {
         let Some(lines) = self.lines.get_mut(&instance) else {
             return true;
         };
@@ -291,11 +268,7 @@ impl LogFollower {
 }
 
 /// Reads one log until it ends or the browser disconnects.
-async fn keep_reading(
-    mut reader: Reader,
-    instance: InstanceId,
-    chunks: mpsc::Sender<(InstanceId, LogPart)>,
-) {
+async fn keep_reading(mut reader: Reader, instance: InstanceId, chunks: mpsc::Sender<(InstanceId, LogPart)>) {
     let mut backoff = READ_BACKOFF;
     while !chunks.is_closed() {
         match reader.next().await {
@@ -333,10 +306,7 @@ mod tests {
 
     #[test]
     fn log_resume_positions_round_trip() {
-        let positions = Positions(BTreeMap::from([
-            (InstanceId(12), 3456),
-            (InstanceId(13), 0),
-        ]));
+        let positions = Positions(BTreeMap::from([(InstanceId(12), 3456), (InstanceId(13), 0)]));
 
         assert_eq!(positions.write(), "12.3456-13.0");
         assert_eq!(Positions::read("12.3456-13.0"), positions);

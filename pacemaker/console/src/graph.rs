@@ -73,18 +73,12 @@ impl Unit {
     pub(crate) const BYTES: Self = Self::binary(|bytes| ByteSize(bytes).to_string());
 
     pub(crate) const fn decimal(format: fn(u64) -> String) -> Self {
-        Self {
-            format,
-            is_binary: false,
-        }
+        Self { format, is_binary: false }
     }
 
     /// A unit whose round numbers are powers of two.
     pub(crate) const fn binary(format: fn(u64) -> String) -> Self {
-        Self {
-            format,
-            is_binary: true,
-        }
+        Self { format, is_binary: true }
     }
 
     /// The top of the axis: the first round number from the highest value on.
@@ -103,9 +97,7 @@ pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) ->
     let format_value = unit.format;
     let values = || lines.iter().flat_map(|line| line.values.iter().flatten());
     let highest = values().copied().max();
-    let limit = highest
-        .filter(|value| *value > 0)
-        .map(|value| unit.limit(value));
+    let limit = highest.filter(|value| *value > 0).map(|value| unit.limit(value));
     let has_gaps = lines.iter().any(|line| line.values.contains(&None));
     html! {
         figure .graph {
@@ -136,11 +128,7 @@ pub(crate) fn graph(title: &str, axis: &TimeAxis, lines: &[Line], unit: Unit) ->
 pub(crate) fn sparkline(values: &[Option<u64>], label: &str) -> Markup {
     let values = fitted(values, Option::is_some).to_vec();
     let highest = values.iter().flatten().copied().max().unwrap_or(0);
-    let lines = [Line {
-        name: "",
-        class: "first",
-        values,
-    }];
+    let lines = [Line { name: "", class: "first", values }];
     html! { span .spark title=(label) { (drawing(&lines, highest, &html! {})) } }
 }
 
@@ -158,18 +146,13 @@ fn drawing(lines: &[Line], highest: u64, marks: &Markup) -> Markup {
 
 /// The SVG path that shades the steps without data.
 fn gaps(values: &[Option<u64>]) -> String {
-    let last = u64::try_from(values.len().saturating_sub(1))
-        .unwrap_or(1)
-        .max(1);
+    let last = u64::try_from(values.len().saturating_sub(1)).unwrap_or(1).max(1);
     let mut path = String::new();
     let mut start: u64 = 0;
     for run in values.chunk_by(|a, b| a.is_none() == b.is_none()) {
         let end = start + u64::try_from(run.len()).unwrap_or(0);
         if run.first() == Some(&None) {
-            let (left, right) = (
-                start.saturating_sub(1) * WIDTH / last,
-                end.min(last) * WIDTH / last,
-            );
+            let (left, right) = (start.saturating_sub(1) * WIDTH / last, end.min(last) * WIDTH / last);
             path += &format!("M{left} 0H{right}V{HEIGHT}H{left}z");
         }
         start = end;
@@ -179,9 +162,7 @@ fn gaps(values: &[Option<u64>]) -> String {
 
 /// The SVG path through the known values, with gaps where data is missing.
 fn path(values: &[Option<u64>], highest: u64) -> String {
-    let last = u64::try_from(values.len().saturating_sub(1))
-        .unwrap_or(1)
-        .max(1);
+    let last = u64::try_from(values.len().saturating_sub(1)).unwrap_or(1).max(1);
     let mut path = String::new();
     let mut is_drawn = false;
     for (index, value) in (0..).zip(values) {
@@ -217,15 +198,9 @@ mod tests {
 
     #[test]
     fn axes_end_at_round_numbers() {
-        let unit = |is_binary| Unit {
-            format: |value| value.to_string(),
-            is_binary,
-        };
+        let unit = |is_binary| Unit { format: |value| value.to_string(), is_binary };
 
-        assert_eq!(
-            [7, 1_300, 5_000, 5_001].map(|value| unit(false).limit(value)),
-            [100, 2_000, 5_000, 10_000]
-        );
+        assert_eq!([7, 1_300, 5_000, 5_001].map(|value| unit(false).limit(value)), [100, 2_000, 5_000, 10_000]);
         assert_eq!(unit(true).limit(23 << 20), 32 << 20);
     }
 

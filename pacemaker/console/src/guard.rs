@@ -9,8 +9,8 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderMap, HeaderName, HeaderValue, ORIGIN,
-    REFERRER_POLICY, UPGRADE, X_CONTENT_TYPE_OPTIONS,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderMap, HeaderName, HeaderValue, ORIGIN, REFERRER_POLICY, UPGRADE,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Method, StatusCode};
 
@@ -24,24 +24,13 @@ const FETCH_SITE: &str = "sec-fetch-site";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 /// Rejects forms from other sites, and adds the security headers.
-pub(crate) async fn check_request(
-    State(console): State<Arc<Console>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn check_request(State(console): State<Arc<Console>>, mut request: Request, next: Next) -> Response {
     if console.has_tls {
         // A request without this header did not pass through a router, so it used HTTPS; a router sets the header.
         let https = HeaderValue::from_static("https");
-        request
-            .headers_mut()
-            .entry(FORWARDED_PROTO)
-            .or_insert(https);
+        request.headers_mut().entry(FORWARDED_PROTO).or_insert(https);
     }
-    if request
-        .headers()
-        .get(FORWARDED_PROTO)
-        .is_some_and(|scheme| scheme == "unknown")
-    {
+    if request.headers().get(FORWARDED_PROTO).is_some_and(|scheme| scheme == "unknown") {
         // The router's credentials are not known here yet, or have changed, so its header cannot be trusted.
         return Refusal::new(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -51,8 +40,8 @@ pub(crate) async fn check_request(
         .into_response();
     }
     // A WebSocket begins with a GET, which any site can make a browser send.
-    let is_read_only = matches!(*request.method(), Method::GET | Method::HEAD)
-        && !request.headers().contains_key(UPGRADE);
+    let is_read_only =
+        matches!(*request.method(), Method::GET | Method::HEAD) && !request.headers().contains_key(UPGRADE);
     let response = if is_read_only || is_same_origin(request.headers()) {
         next.run(request).await
     } else {
@@ -73,10 +62,7 @@ pub(crate) fn add_headers(mut response: Response) -> Response {
         (CONTENT_SECURITY_POLICY, POLICY),
         (REFERRER_POLICY, "same-origin"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (
-            HeaderName::from_static("cross-origin-opener-policy"),
-            "same-origin",
-        ),
+        (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
     ] {
         headers.insert(name, HeaderValue::from_static(value));
     }
@@ -108,10 +94,7 @@ mod tests {
 
     fn headers(lines: &[(&'static str, &'static str)]) -> HeaderMap {
         let line = |(name, value): &(&'static str, &'static str)| {
-            (
-                HeaderName::from_static(name),
-                HeaderValue::from_static(value),
-            )
+            (HeaderName::from_static(name), HeaderValue::from_static(value))
         };
         lines.iter().map(line).collect()
     }

@@ -35,9 +35,7 @@ const ICONS: [(&str, &str); 25] = [
 ];
 
 fn find(name: &str) -> Option<&'static str> {
-    let (_, path) = ICONS
-        .iter()
-        .find(|(names, _)| names.split(' ').any(|own| own == name))?;
+    let (_, path) = ICONS.iter().find(|(names, _)| names.split(' ').any(|own| own == name))?;
     Some(path)
 }
 
@@ -50,24 +48,13 @@ pub(crate) fn icon(name: &str) -> Markup {
 pub(crate) fn release_icon(release: Option<&VersionView>) -> Markup {
     let names = release.into_iter().flat_map(|release| {
         let recipe = release.recipe.iter().map(|recipe| recipe.name.as_str());
-        let image = release
-            .instance_types
-            .iter()
-            .find_map(|spec| spec.image.as_ref().map(|_| "image"));
+        let image = release.instance_types.iter().find_map(|spec| spec.image.as_ref().map(|_| "image"));
         // Node.js often only builds the assets of another language.
-        let (node, others): (Vec<_>, Vec<_>) = release
-            .tools
-            .iter()
-            .map(|tool| tool.name.as_str())
-            .partition(|name| *name == "node");
+        let (node, others): (Vec<_>, Vec<_>) =
+            release.tools.iter().map(|tool| tool.name.as_str()).partition(|name| *name == "node");
         recipe.chain(image).chain(others).chain(node)
     });
-    icon(
-        names
-            .into_iter()
-            .find(|name| find(name).is_some())
-            .unwrap_or_default(),
-    )
+    icon(names.into_iter().find(|name| find(name).is_some()).unwrap_or_default())
 }
 
 /// The icon for the kind of a service.

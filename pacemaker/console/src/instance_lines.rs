@@ -33,11 +33,7 @@ pub(crate) struct InstanceLines {
 
 impl InstanceLines {
     pub(crate) fn new(source: Source, wanted: &str) -> Self {
-        Self {
-            source,
-            wanted: wanted.to_lowercase(),
-            splitter: LineSplitter::default(),
-        }
+        Self { source, wanted: wanted.to_lowercase(), splitter: LineSplitter::default() }
     }
 
     /// Adds a piece. Returns the wanted lines that are complete, and the offset after them.
@@ -55,13 +51,9 @@ impl InstanceLines {
             line: String::from_utf8_lossy(&line.bytes).into_owned(),
             ..LogLine::default()
         });
-        let lines = lines.filter(|line| {
-            self.wanted.is_empty() || readable(&line.line).to_lowercase().contains(&self.wanted)
-        });
-        (
-            lines.collect(),
-            chunk.next.saturating_sub(self.splitter.waiting() as u64),
-        )
+        let lines =
+            lines.filter(|line| self.wanted.is_empty() || readable(&line.line).to_lowercase().contains(&self.wanted));
+        (lines.collect(), chunk.next.saturating_sub(self.splitter.waiting() as u64))
     }
 }
 
@@ -70,9 +62,7 @@ pub(crate) fn show(line: &LogLine) -> Markup {
     let position = line.instance.zip(line.offset);
     let id = position.map(|(instance, offset)| format!("line-{instance}-{offset}"));
     let link = match &line.request {
-        Some(request) => {
-            serde_urlencoded::to_string([("request", &request.request_id)]).unwrap_or_default()
-        }
+        Some(request) => serde_urlencoded::to_string([("request", &request.request_id)]).unwrap_or_default(),
         None => format!("at={}#{}", line.time, id.as_deref().unwrap_or_default()),
     };
     let (text, request) = (readable(&line.line), line.request.as_ref());
@@ -94,10 +84,7 @@ mod tests {
 
     #[test]
     fn matching_line_is_rendered_as_text_with_a_permalink() {
-        let source = Source {
-            instance: InstanceId(7),
-            instance_type: "web".parse().unwrap(),
-        };
+        let source = Source { instance: InstanceId(7), instance_type: "web".parse().unwrap() };
         let chunk = LogPart {
             bytes: "fine\nan <b>ERROR\nrest".into(),
             next: 21,
@@ -109,10 +96,7 @@ mod tests {
 
         assert_eq!((lines.len(), next), (1, 17));
         let html = show(&lines[0]).into_string();
-        assert!(
-            html.contains("?at=1970-01-01T00:00:01.5Z#line-7-5"),
-            "{html}"
-        );
+        assert!(html.contains("?at=1970-01-01T00:00:01.5Z#line-7-5"), "{html}");
         assert!(html.contains("web.7</span>an &lt;b&gt;ERROR\n"), "{html}");
     }
 }

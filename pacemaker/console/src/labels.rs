@@ -76,15 +76,11 @@ const fn condition_tone(state: Condition) -> Tone {
 
 /// True if an instance, a cron or a backup needs attention, even if visitors do not notice.
 fn has_warnings(view: &ApplicationView) -> bool {
-    let is_degraded = |one: &InstanceView| {
-        one.unready.is_some() || !one.unreachable_from.is_empty() || one.restarts > 1
-    };
+    let is_degraded =
+        |one: &InstanceView| one.unready.is_some() || !one.unreachable_from.is_empty() || one.restarts > 1;
     let types = current(view).map_or(&[][..], |version| &version.instance_types);
     types.iter().any(|one| {
-        let alive = one
-            .instances
-            .iter()
-            .filter(|it| !matches!(it.state, InstanceState::Failed | InstanceState::Lost));
+        let alive = one.instances.iter().filter(|it| !matches!(it.state, InstanceState::Failed | InstanceState::Lost));
         (alive.count() as u64) < u64::from(one.quantity) || one.instances.iter().any(is_degraded)
     }) || !view.failing_crons.is_empty()
         || !view.failing_backups.is_empty()
@@ -97,11 +93,7 @@ pub(crate) fn has_crashed(instance: &InstanceView) -> bool {
 
 /// The author of a change, without the random end of the token that deploys a repository, which looks like a commit.
 pub(crate) fn author(by: &str) -> &str {
-    if common::repository::is_token_name(by) {
-        "the repository"
-    } else {
-        by
-    }
+    if common::repository::is_token_name(by) { "the repository" } else { by }
 }
 
 /// The version that receives the requests.

@@ -81,10 +81,7 @@ pub fn routes(console: Console) -> Router {
     let console = Arc::new(console);
     pages::routes()
         .merge(assets::routes())
-        .layer(from_fn_with_state(
-            Arc::clone(&console),
-            guard::check_request,
-        ))
+        .layer(from_fn_with_state(Arc::clone(&console), guard::check_request))
         .layer(CompressionLayer::new())
         .with_state(console)
 }

@@ -78,10 +78,7 @@ mod tests {
     use super::*;
 
     fn text(lines: &[Markup]) -> String {
-        lines
-            .iter()
-            .map(|line| line.clone().into_string())
-            .collect()
+        lines.iter().map(|line| line.clone().into_string()).collect()
     }
 
     /// C2, C6
@@ -103,10 +100,7 @@ mod tests {
         assert!(lines.push(b"<script>alert(1)").is_empty());
         let visible = text(&lines.push(b"</script>\n\x1b[31mred\x1b[0m\n10%\r100%\r\nrest"));
 
-        assert!(
-            visible.contains("&lt;script&gt;alert(1)&lt;/script&gt;"),
-            "{visible}"
-        );
+        assert!(visible.contains("&lt;script&gt;alert(1)&lt;/script&gt;"), "{visible}");
         assert!(visible.contains("<div>red\n"), "{visible}");
         assert!(visible.contains("<div>100%\n"), "{visible}");
         assert!(text(&lines.finish()).contains("rest"));

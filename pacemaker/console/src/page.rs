@@ -18,9 +18,7 @@ use http::{StatusCode, Uri};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::form::{
-    FormResponse, confirmation, form, read_fields, read_form, redirect, referer_path,
-};
+pub(crate) use self::form::{FormResponse, confirmation, form, read_fields, read_form, redirect, referer_path};
 pub(crate) use self::text::{advice, control_in, field_error, folded, sentence};
 use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::rights::Rights;
@@ -92,21 +90,12 @@ const SECTIONS: [(Section, &str, &str); 6] = [
     (Section::Storage, "/storage", "Storage"),
     (Section::Users, "/people", "Users"),
     (Section::Changes, "/changes", "Audit log"),
-    (
-        Section::Administration,
-        "/admin/notifications",
-        "Administration",
-    ),
+    (Section::Administration, "/admin/notifications", "Administration"),
 ];
 
 impl Page {
     pub(crate) fn new(section: Section, title: impl Into<String>) -> Self {
-        Self {
-            title: title.into(),
-            section,
-            manual: section.manual(),
-            parts: Vec::new(),
-        }
+        Self { title: title.into(), section, manual: section.manual(), parts: Vec::new() }
     }
 
     /// Sets where the link to the manual leads: a file of `docs/`, with or without a section.
@@ -211,39 +200,28 @@ where
     S: Fn(Visitor, P, Q) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = PageResult<Page>> + Send + 'static,
 {
-    serve_page::<P, Q>(Arc::new(move |visitor, names, query| {
-        Box::pin(show(visitor, names, query))
-    }))
+    serve_page::<P, Q>(Arc::new(move |visitor, names, query| Box::pin(show(visitor, names, query))))
 }
 
 /// A page or form without the type of its function, so that the code around it is not compiled again for each one.
-type Erased<P, I, O> =
-    Arc<dyn Fn(Visitor, P, I) -> BoxFuture<'static, PageResult<O>> + Send + Sync>;
+type Erased<P, I, O> = Arc<dyn Fn(Visitor, P, I) -> BoxFuture<'static, PageResult<O>> + Send + Sync>;
 
 /// Builds one page for a visitor, as often as it changes.
-pub(crate) type PageBuilder =
-    Box<dyn Fn(Visitor) -> BoxFuture<'static, PageResult<Page>> + Send + Sync>;
+pub(crate) type PageBuilder = Box<dyn Fn(Visitor) -> BoxFuture<'static, PageResult<Page>> + Send + Sync>;
 
 fn serve_page<P, Q>(show: Erased<P, Q, Page>) -> MethodRouter<Arc<Console>>
 where
     P: DeserializeOwned + Clone + Send + Sync + 'static,
     Q: DeserializeOwned + Clone + Send + Sync + 'static,
 {
-    get(
-        move |visitor, uri, headers, parameters: PageParameters<P, Q>| {
-            let PageParameters { names, query } = parameters;
-            let build = move |visitor| show(visitor, names.clone(), query.clone());
-            answer_page(visitor, uri, headers, Box::new(build))
-        },
-    )
+    get(move |visitor, uri, headers, parameters: PageParameters<P, Q>| {
+        let PageParameters { names, query } = parameters;
+        let build = move |visitor| show(visitor, names.clone(), query.clone());
+        answer_page(visitor, uri, headers, Box::new(build))
+    })
 }
 
-async fn answer_page(
-    visitor: Visitor,
-    uri: Uri,
-    headers: HeaderMap,
-    build: PageBuilder,
-) -> Response {
+async fn answer_page(visitor: Visitor, uri: Uri, headers: HeaderMap, build: PageBuilder) -> Response {
     if live::is_requested(&headers) {
         return live::respond(visitor, build);
     }
@@ -271,10 +249,7 @@ where
 {
     type Rejection = Refusal;
 
-    async fn from_request_parts(
-        parts: &mut http::request::Parts,
-        console: &Arc<Console>,
-    ) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut http::request::Parts, console: &Arc<Console>) -> Result<Self, Refusal> {
         let names = Path::<P>::from_request_parts(parts, console).await;
         let Path(names) = names.map_err(|_| Refusal::no_such_page())?;
         let query = Query::<Q>::from_request_parts(parts, console).await;
@@ -284,11 +259,7 @@ where
 }
 
 /// The links to the pages that share a heading: each a path and a label.
-pub(crate) fn tabs<'a>(
-    name: &str,
-    all: impl IntoIterator<Item = (String, &'a str)>,
-    current: &str,
-) -> Markup {
+pub(crate) fn tabs<'a>(name: &str, all: impl IntoIterator<Item = (String, &'a str)>, current: &str) -> Markup {
     html! {
         nav .tabs aria-label=(name) {
             @for (path, label) in all { a href=(path) aria-current=[(path == current).then_some("page")] { (label) } }
@@ -302,12 +273,7 @@ pub(crate) fn path_of(uri: &Uri) -> String {
 }
 
 /// Shows an error page. A visitor who is not signed in is redirected to the sign-in page, and returns to `path`.
-pub(crate) fn refuse(
-    refusal: &Refusal,
-    rights: Option<&Rights>,
-    path: &str,
-    back_url: Option<&str>,
-) -> Response {
+pub(crate) fn refuse(refusal: &Refusal, rights: Option<&Rights>, path: &str, back_url: Option<&str>) -> Response {
     if refusal.is_unknown() {
         let mut query = vec![("next", path)];
         if back_url.is_some() {
@@ -320,13 +286,7 @@ pub(crate) fn refuse(
 }
 
 fn explain(refusal: &Refusal, rights: Option<&Rights>, back_url: Option<&str>) -> Response {
-    let Problem {
-        status,
-        title,
-        detail,
-        faults,
-        ..
-    } = &refusal.0;
+    let Problem { status, title, detail, faults, .. } = &refusal.0;
     let markup = html! {
         h1 { (title) }
         p .detail { (advice(detail, None)) }

@@ -38,9 +38,7 @@ pub(crate) async fn load_status(visitor: &Visitor) -> Option<ClusterStatus> {
     {
         return status.clone();
     }
-    let status = visitor
-        .best_effort(visitor.get(&STATUS, (), &NoQuery {}))
-        .await;
+    let status = visitor.best_effort(visitor.get(&STATUS, (), &NoQuery {})).await;
     *found = Some((Instant::now(), status.clone()));
     status
 }

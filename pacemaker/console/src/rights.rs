@@ -31,14 +31,8 @@ impl Rights {
     }
 
     /// The workspaces in which the visitor has this role.
-    pub(crate) fn workspaces_with<'a>(
-        &self,
-        role: UserRole,
-        workspaces: &'a [Workspace],
-    ) -> Vec<&'a Workspace> {
-        let mine = workspaces
-            .iter()
-            .filter(|one| self.in_workspace(role, &one.stub));
+    pub(crate) fn workspaces_with<'a>(&self, role: UserRole, workspaces: &'a [Workspace]) -> Vec<&'a Workspace> {
+        let mine = workspaces.iter().filter(|one| self.in_workspace(role, &one.stub));
         mine.collect()
     }
 
@@ -58,11 +52,8 @@ impl Rights {
     pub(crate) fn in_workspace(&self, role: UserRole, workspace: &WorkspaceStub) -> bool {
         let mut roles = self.0.roles.iter();
         self.everywhere(role)
-            || roles.any(|one| {
-                one.workspace.as_ref() == Some(workspace)
-                    && one.application.is_none()
-                    && one.role >= role
-            })
+            || roles
+                .any(|one| one.workspace.as_ref() == Some(workspace) && one.application.is_none() && one.role >= role)
     }
 
     /// True with this role for an application.

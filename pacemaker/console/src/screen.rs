@@ -22,10 +22,7 @@ pub(crate) struct Screen {
 impl Screen {
     pub(crate) fn new(size: TerminalSize) -> Self {
         let (rows, columns) = limited(size);
-        Self {
-            parser: Parser::new(rows, columns, SCROLLBACK_LINES),
-            sent: Vec::new(),
-        }
+        Self { parser: Parser::new(rows, columns, SCROLLBACK_LINES), sent: Vec::new() }
     }
 
     pub(crate) fn print(&mut self, bytes: &[u8]) {
@@ -46,13 +43,8 @@ impl Screen {
     /// The message with the lines that have changed, and the modes that decide what keys send.
     pub(crate) fn update(&mut self) -> String {
         let screen = self.parser.screen();
-        let lines: Vec<String> = (0..screen.size().0.get())
-            .map(|row| self.line(row))
-            .collect();
-        let changed = lines
-            .iter()
-            .enumerate()
-            .map(|(row, line)| (self.sent.get(row) != Some(line)).then_some(line));
+        let lines: Vec<String> = (0..screen.size().0.get()).map(|row| self.line(row)).collect();
+        let changed = lines.iter().enumerate().map(|(row, line)| (self.sent.get(row) != Some(line)).then_some(line));
         let message = json!({
             "lines": changed.collect::<Vec<_>>(),
             "application_cursor": screen.application_cursor(),
@@ -64,28 +56,17 @@ impl Screen {
 
     fn line(&self, row: u16) -> String {
         let screen = self.parser.screen();
-        let cursor =
-            (!screen.hide_cursor() && screen.scrollback() == 0).then(|| screen.cursor_position());
+        let cursor = (!screen.hide_cursor() && screen.scrollback() == 0).then(|| screen.cursor_position());
         let cells = (0..screen.size().1.get()).filter_map(|column| {
-            let cell = screen
-                .cell(row, column)
-                .filter(|cell| !cell.is_wide_continuation())?;
-            let text = if cell.has_contents() {
-                cell.contents()
-            } else {
-                " "
-            };
+            let cell = screen.cell(row, column).filter(|cell| !cell.is_wide_continuation())?;
+            let text = if cell.has_contents() { cell.contents() } else { " " };
             Some((classes(cell, cursor == Some((row, column))), text))
         });
         let mut cells: Vec<(String, &str)> = cells.collect();
         // Spaces at the end would be copied with a selection.
-        while cells
-            .pop_if(|(classes, text)| classes.is_empty() && *text == " ")
-            .is_some()
-        {}
+        while cells.pop_if(|(classes, text)| classes.is_empty() && *text == " ").is_some() {}
         let runs = cells.chunk_by(|one, other| one.0 == other.0);
-        html! { @for run in runs { span class=(run[0].0) { @for (_, text) in run { (text) } } } }
-            .into_string()
+        html! { @for run in runs { span class=(run[0].0) { @for (_, text) in run { (text) } } } }.into_string()
     }
 }
 
@@ -100,18 +81,9 @@ fn classes(cell: &Cell, has_cursor: bool) -> String {
         Color::Idx(index @ 0..16) => Some(format!("{prefix}{}", index % 8)),
         _ => None,
     };
-    let flags = [
-        ("bold", cell.bold()),
-        ("underline", cell.underline()),
-        ("inverse", cell.inverse() != has_cursor),
-    ];
-    let flags = flags
-        .into_iter()
-        .filter(|(_, is_set)| *is_set)
-        .map(|(name, _)| name.to_owned());
-    let all = flags
-        .chain(color("ink", cell.fgcolor()))
-        .chain(color("paper", cell.bgcolor()));
+    let flags = [("bold", cell.bold()), ("underline", cell.underline()), ("inverse", cell.inverse() != has_cursor)];
+    let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned());
+    let all = flags.chain(color("ink", cell.fgcolor())).chain(color("paper", cell.bgcolor()));
     all.collect::<Vec<_>>().join(" ")
 }
 
@@ -121,23 +93,14 @@ mod tests {
 
     #[test]
     fn output_stays_text_and_only_changed_lines_are_sent() {
-        let mut screen = Screen::new(TerminalSize {
-            rows: 2,
-            columns: 20,
-        });
+        let mut screen = Screen::new(TerminalSize { rows: 2, columns: 20 });
         screen.print(b"\x1b[?25l\x1b[31m<b>\x1b[m\r\n");
         let first = screen.update();
         screen.print(b"next");
 
         let second = screen.update();
 
-        assert!(
-            first.contains(r#"<span class=\"ink1\">&lt;b&gt;</span>"#),
-            "{first}"
-        );
-        assert!(
-            second.contains(r#"[null,"<span class=\"\">next</span>"]"#),
-            "{second}"
-        );
+        assert!(first.contains(r#"<span class=\"ink1\">&lt;b&gt;</span>"#), "{first}");
+        assert!(second.contains(r#"[null,"<span class=\"\">next</span>"]"#), "{second}");
     }
 }

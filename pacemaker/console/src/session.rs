@@ -49,19 +49,13 @@ fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     }
     let name = named(headers, name);
     let cookies = headers.get_all(COOKIE).into_iter();
-    let mut cookies = cookies
-        .filter_map(|cookies| cookies.to_str().ok())
-        .flat_map(|cookies| cookies.split(';'));
+    let mut cookies = cookies.filter_map(|cookies| cookies.to_str().ok()).flat_map(|cookies| cookies.split(';'));
     cookies.find_map(|cookie| cookie.trim().strip_prefix(&name)?.strip_prefix('='))
 }
 
 /// The full name of a cookie, with a prefix over HTTPS that keeps other hostnames from setting it.
 fn named(headers: &HeaderMap, name: &str) -> String {
-    let prefix = if visitor_connection::is_secure(headers) {
-        "__Host-"
-    } else {
-        ""
-    };
+    let prefix = if visitor_connection::is_secure(headers) { "__Host-" } else { "" };
     format!("{prefix}{name}")
 }
 
@@ -92,11 +86,7 @@ pub(crate) fn begin_sso(headers: &HeaderMap, login_state: &str, url: &str) -> Re
 
 fn with_cookie(headers: &HeaderMap, name: &str, value: &str, age: u64, next: &str) -> Response {
     let name = named(headers, name);
-    let secure = if visitor_connection::is_secure(headers) {
-        "; Secure"
-    } else {
-        ""
-    };
+    let secure = if visitor_connection::is_secure(headers) { "; Secure" } else { "" };
     let cookie = format!("{name}={value}; Path=/; Max-Age={age}; HttpOnly; SameSite=Lax{secure}");
     let mut response = Redirect::to(next).into_response();
     if let Ok(mut cookie) = HeaderValue::try_from(cookie) {

@@ -9,8 +9,7 @@ pub(crate) fn stored_command(typed: &str) -> String {
     let mut parts = typed.split("$PORT");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, rest| {
-        let is_other_name =
-            rest.starts_with(|next: char| next.is_ascii_alphanumeric() || next == '_');
+        let is_other_name = rest.starts_with(|next: char| next.is_ascii_alphanumeric() || next == '_');
         text + if is_other_name { "$PORT" } else { PORT } + rest
     })
 }
@@ -26,9 +25,6 @@ mod tests {
 
     #[test]
     fn only_the_port_itself_is_replaced_in_a_command() {
-        assert_eq!(
-            stored_command("a :$PORT ${PORT} $PORTAL"),
-            "a :%(port)d %(port)d $PORTAL"
-        );
+        assert_eq!(stored_command("a :$PORT ${PORT} $PORTAL"), "a :%(port)d %(port)d $PORTAL");
     }
 }

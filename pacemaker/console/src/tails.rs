@@ -44,12 +44,7 @@ struct Part {
 
 impl Log {
     /// Reads from an offset; with `follow`, waits if there is nothing new.
-    pub(crate) async fn read(
-        self,
-        visitor: &Visitor,
-        after: u64,
-        follow: bool,
-    ) -> PageResult<LogPart> {
+    pub(crate) async fn read(self, visitor: &Visitor, after: u64, follow: bool) -> PageResult<LogPart> {
         match self {
             Self::Instance(id) => {
                 let query = InstanceLogQuery {
@@ -79,12 +74,7 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) const fn new(visitor: Visitor, log: Log, offset: u64) -> Self {
-        Self {
-            visitor,
-            log,
-            offset,
-            shared: None,
-        }
+        Self { visitor, log, offset, shared: None }
     }
 
     /// Waits for the next piece. An empty one means that the caller should check whether the log still exists.
@@ -122,10 +112,7 @@ impl Reader {
                 }
                 Err(_) => {
                     self.shared = None;
-                    return Ok(LogPart {
-                        next: self.offset,
-                        ..LogPart::default()
-                    });
+                    return Ok(LogPart { next: self.offset, ..LogPart::default() });
                 }
             }
         }
@@ -165,10 +152,7 @@ async fn tail(visitor: Visitor, log: Log, mut from: u64, sender: Arc<broadcast::
         let chunk = match read {
             Ok(chunk) => chunk,
             Err(refusal) => {
-                tracing::debug!(
-                    problem = refusal.0.code,
-                    "could not follow a log for the console"
-                );
+                tracing::debug!(problem = refusal.0.code, "could not follow a log for the console");
                 return;
             }
         };

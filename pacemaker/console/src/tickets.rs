@@ -43,8 +43,7 @@ impl Tickets {
         }
         let ticket = session::new_secret().ok()?;
         let path = format!("/sign-in/ticket?ticket={}", ticket.reveal());
-        self.insert(&ticket, token.clone(), owner::of(from))
-            .then(|| Secret::new(path))
+        self.insert(&ticket, token.clone(), owner::of(from)).then(|| Secret::new(path))
     }
 
     fn insert(&self, ticket: &Secret, token: HeaderValue, owner: Option<u32>) -> bool {
@@ -56,11 +55,7 @@ impl Tickets {
         }
         let until = now + VALID_FOR;
         let ticket = ticket.reveal().to_owned();
-        let entry = Ticket {
-            token,
-            owner,
-            until,
-        };
+        let entry = Ticket { token, owner, until };
         tickets.insert(ticket, entry);
         true
     }
@@ -89,9 +84,7 @@ mod tests {
     fn ticket_can_be_used_only_once() {
         let tickets = Tickets::default();
         let token = HeaderValue::from_static("Bearer one");
-        let insert = |ticket: &str| {
-            tickets.insert(&Secret::new(ticket.to_owned()), token.clone(), Some(1000))
-        };
+        let insert = |ticket: &str| tickets.insert(&Secret::new(ticket.to_owned()), token.clone(), Some(1000));
         assert!(insert("a") && insert("b"));
 
         assert_eq!(tickets.redeem("a", Some(1000)), Some(token.clone()));

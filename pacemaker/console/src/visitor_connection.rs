@@ -6,9 +6,7 @@ pub(crate) const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
 /// True if the browser uses HTTPS.
 pub(crate) fn is_secure(headers: &HeaderMap) -> bool {
-    headers
-        .get(FORWARDED_PROTO)
-        .is_some_and(|scheme| scheme == "https")
+    headers.get(FORWARDED_PROTO).is_some_and(|scheme| scheme == "https")
 }
 
 /// True if it is safe to enter a password.
@@ -25,9 +23,7 @@ pub(crate) fn is_local(headers: &HeaderMap) -> bool {
     };
     let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
     let address: Option<std::net::IpAddr> = name.parse().ok();
-    name == "localhost"
-        || name.ends_with(".localhost")
-        || address.is_some_and(|address| address.is_loopback())
+    name == "localhost" || name.ends_with(".localhost") || address.is_some_and(|address| address.is_loopback())
 }
 
 /// The hostname and port that the browser used, according to the router or the request itself.

@@ -15,8 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use common::application::{
-    HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, Program, RuntimeSpec, StopSpec,
-    TimeoutsSpec, VersionSpec,
+    HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, Program, RuntimeSpec, StopSpec, TimeoutsSpec, VersionSpec,
 };
 use common::assignment::{HeartReport, InstanceReport, Load, PackageReference, RouterReport};
 use common::digest::Digest;
@@ -42,10 +41,7 @@ const CHANGES: usize = 200;
 const TICK_SECONDS: f64 = 0.3;
 
 fn main() {
-    let arguments: Vec<u64> = std::env::args()
-        .skip(1)
-        .map(|text| text.parse().unwrap())
-        .collect();
+    let arguments: Vec<u64> = std::env::args().skip(1).map(|text| text.parse().unwrap()).collect();
     let [nodes, applications, quantity] = arguments[..3] else {
         panic!("usage: scheduler NODES APPLICATIONS INSTANCES_PER_APPLICATION [SECONDS]");
     };
@@ -79,10 +75,7 @@ fn main() {
     assert!(loaded == bench.state);
 
     let costs = bench.changes();
-    for (name, cost) in ["plan_us", "apply_us", "assignment_us", "routes_us"]
-        .into_iter()
-        .zip(costs)
-    {
+    for (name, cost) in ["plan_us", "apply_us", "assignment_us", "routes_us"].into_iter().zip(costs) {
         println!("{name} {cost:.1}");
     }
     println!("change_us {:.1}", costs.iter().sum::<f64>());
@@ -107,10 +100,7 @@ impl Bench {
         let now = Timestamp(1_000_000);
         let mut bench = Self {
             state: State::default(),
-            reports: NodeReports {
-                elected: now,
-                ..NodeReports::default()
-            },
+            reports: NodeReports { elected: now, ..NodeReports::default() },
             planner: Planner::default(),
             reported: BTreeSet::new(),
             now,
@@ -122,17 +112,12 @@ impl Bench {
             id: "bench".to_owned(),
             hostname: "bench.test".to_owned(),
             tokens: BTreeMap::new(),
-            settings: ClusterSettings {
-                node_ttl: Span::seconds(3_600),
-                ..ClusterSettings::default()
-            },
+            settings: ClusterSettings { node_ttl: Span::seconds(3_600), ..ClusterSettings::default() },
             join_tokens: Vec::new(),
             founder: None,
         }));
         for number in 0..nodes {
-            bench.apply(&Command::RegisterNode(RegisterNode {
-                description: node(number),
-            }));
+            bench.apply(&Command::RegisterNode(RegisterNode { description: node(number) }));
         }
         for node in bench.state.nodes() {
             bench.report_heart(node.id, Vec::new());
@@ -142,21 +127,13 @@ impl Bench {
 
     fn apply(&mut self, command: &Command) -> Outcome {
         self.index += 1;
-        let ctx = ApplyContext {
-            now: self.now,
-            index: Generation(self.index),
-        };
+        let ctx = ApplyContext { now: self.now, index: Generation(self.index) };
         self.state.apply(command, &ctx).unwrap()
     }
 
     fn deploy(&mut self, applications: u64, quantity: u32) {
-        let package = PackageReference {
-            digest: Digest::of(b"package"),
-            size: 7,
-        };
-        self.apply(&Command::CommitPackage(CommitPackage {
-            package: package.clone(),
-        }));
+        let package = PackageReference { digest: Digest::of(b"package"), size: 7 };
+        self.apply(&Command::CommitPackage(CommitPackage { package: package.clone() }));
         for number in 0..applications {
             self.apply(&Command::Deploy(Deploy {
                 workspace: "default".parse().unwrap(),
@@ -177,21 +154,12 @@ impl Bench {
 
     fn plan(&mut self) -> Vec<Action> {
         let reported = std::mem::take(&mut self.reported);
-        self.planner
-            .plan_after(&self.state, &self.reports, &reported, self.now)
+        self.planner.plan_after(&self.state, &self.reports, &reported, self.now)
     }
 
     fn act(&mut self, actions: Vec<Action>) {
-        let outcome = self.apply(&Command::Act(Act {
-            computed_at: self.state.applied(),
-            actions,
-        }));
-        assert_eq!(
-            outcome,
-            Outcome::Acted {
-                rejected: Vec::new()
-            }
-        );
+        let outcome = self.apply(&Command::Act(Act { computed_at: self.state.applied(), actions }));
+        assert_eq!(outcome, Outcome::Acted { rejected: Vec::new() });
     }
 
     /// Plans and applies until the plan is empty, and returns the number of placed instances.
@@ -209,12 +177,7 @@ impl Bench {
 
     /// The load of the fullest node, relative to the mean.
     fn imbalance(&self) -> f64 {
-        let counts = self
-            .state
-            .nodes()
-            .iter()
-            .map(|node| self.state.instances_on(node.id))
-            .collect::<Vec<_>>();
+        let counts = self.state.nodes().iter().map(|node| self.state.instances_on(node.id)).collect::<Vec<_>>();
         let fullest = counts.iter().copied().max().unwrap_or(0);
         as_f64(fullest) * as_f64(counts.len()) / as_f64(counts.iter().sum::<usize>().max(1))
     }
@@ -229,21 +192,9 @@ impl Bench {
             load_milli: 4_000,
             disk_available: 1 << 40,
         };
-        let report = HeartReport {
-            incarnation: 1,
-            sequence: self.now.0,
-            assignment,
-            instances,
-            load,
-            ..HeartReport::default()
-        };
-        self.reports.hearts.insert(
-            node,
-            NodeReport {
-                at: self.now,
-                report,
-            },
-        );
+        let report =
+            HeartReport { incarnation: 1, sequence: self.now.0, assignment, instances, load, ..HeartReport::default() };
+        self.reports.hearts.insert(node, NodeReport { at: self.now, report });
         self.reported.insert(node);
         self.report_router();
     }
@@ -255,10 +206,7 @@ impl Bench {
             routes: self.state.routes_generation(),
             ..RouterReport::default()
         };
-        let node_report = NodeReport {
-            at: self.now,
-            report,
-        };
+        let node_report = NodeReport { at: self.now, report };
         self.reports.routers.insert(NodeId(1), node_report);
     }
 
@@ -304,12 +252,8 @@ impl Bench {
     /// Crashes and restarts one instance: the median cost of each half, in microseconds.
     fn changes(&mut self) -> [f64; 4] {
         let mut spent: [Vec<Duration>; 4] = Default::default();
-        let ids: Vec<(InstanceId, NodeId)> = self
-            .state
-            .instances()
-            .values()
-            .map(|instance| (instance.id, instance.node))
-            .collect();
+        let ids: Vec<(InstanceId, NodeId)> =
+            self.state.instances().values().map(|instance| (instance.id, instance.node)).collect();
         for number in 0..CHANGES {
             let (id, node) = ids[number * ids.len() / CHANGES];
             for state in [InstanceState::Failed, InstanceState::Running] {
@@ -376,38 +320,24 @@ impl Bench {
 }
 
 fn node(number: u64) -> NodeDescription {
-    let disk = if (number / ZONES).is_multiple_of(2) {
-        "ssd"
-    } else {
-        "hdd"
-    };
+    let disk = if (number / ZONES).is_multiple_of(2) { "ssd" } else { "hdd" };
     NodeDescription {
         key: format!("key-{number}"),
         name: format!("node{number}"),
-        roles: if number == 0 {
-            BTreeSet::from([Role::Heart, Role::Router])
-        } else {
-            BTreeSet::from([Role::Heart])
-        },
+        roles: if number == 0 { BTreeSet::from([Role::Heart, Role::Router]) } else { BTreeSet::from([Role::Heart]) },
         address: std::net::Ipv4Addr::from(0x0a00_0000 + u32::try_from(number).unwrap()).into(),
         api: format!("https://node{number}:4250"),
         tags: BTreeMap::from([("disk".to_owned(), disk.into())]),
         zone: Some(format!("zone{}", number % ZONES)),
-        runtimes: BTreeMap::from([(
-            PluginName::parse(runtime::SHELL).unwrap(),
-            vec!["1".to_owned()],
-        )]),
+        runtimes: BTreeMap::from([(PluginName::parse(runtime::SHELL).unwrap(), vec!["1".to_owned()])]),
         builds: common::node::BuildCapacity::default(),
     }
 }
 
 /// Every second application requires a tag, and every third is spread over zones.
 fn version(number: u64, quantity: u32) -> VersionSpec {
-    let tags = if number.is_multiple_of(2) {
-        BTreeMap::from([("disk".to_owned(), "ssd".into())])
-    } else {
-        BTreeMap::new()
-    };
+    let tags =
+        if number.is_multiple_of(2) { BTreeMap::from([("disk".to_owned(), "ssd".into())]) } else { BTreeMap::new() };
     VersionSpec {
         skips_comparison: false,
         standby: false,
@@ -426,18 +356,11 @@ fn version(number: u64, quantity: u32) -> VersionSpec {
             runtime: RuntimeSpec {
                 plugin: PluginName::parse(runtime::SHELL).unwrap(),
                 version: "1".to_owned(),
-                program: Program::Command {
-                    launch_command: "serve %(port)d".to_owned(),
-                },
+                program: Program::Command { launch_command: "serve %(port)d".to_owned() },
                 tools: Vec::new(),
             },
             startup: Vec::new(),
-            placement: PlacementSpec {
-                tags,
-                zone: None,
-                node: None,
-                spread_zones: number.is_multiple_of(3),
-            },
+            placement: PlacementSpec { tags, zone: None, node: None, spread_zones: number.is_multiple_of(3) },
             hostnames: Vec::new(),
             standalone: false,
             exclusive: false,

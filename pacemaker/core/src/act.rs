@@ -62,68 +62,28 @@ impl Action {
 impl Transition<'_> {
     fn perform(&mut self, action: &Action) -> Result<(), Rejection> {
         match action {
-            Action::MarkSilent {
-                node,
-                role,
-                reported,
-            } => self.mark_silent(*node, *role, *reported),
+            Action::MarkSilent { node, role, reported } => self.mark_silent(*node, *role, *reported),
             Action::MarkHeard { node, role } => self.mark_alive(*node, *role),
-            Action::Observe {
-                instance,
-                generation,
-                assignment,
-                seen,
-            } => self.observe(*instance, *generation, *assignment, seen),
-            Action::Forget {
-                instance,
-                generation,
-            } => self.forget(*instance, *generation),
-            Action::PresumeStopped {
-                instance,
-                generation,
-            } => self.presume_stopped(*instance, *generation),
-            Action::AssignBuild {
-                job,
-                node,
-                instead_of,
-            } => self.assign_build(*job, *node, *instead_of),
+            Action::Observe { instance, generation, assignment, seen } => {
+                self.observe(*instance, *generation, *assignment, seen)
+            }
+            Action::Forget { instance, generation } => self.forget(*instance, *generation),
+            Action::PresumeStopped { instance, generation } => self.presume_stopped(*instance, *generation),
+            Action::AssignBuild { job, node, instead_of } => self.assign_build(*job, *node, *instead_of),
             Action::PinTools { job, node, tools } => self.pin_tools(*job, *node, tools),
             Action::FinishBuild { job, node, package } => self.finish_build(*job, *node, package),
             Action::FailBuild { job, node, failure } => self.fail_build(*job, *node, failure),
-            Action::Place {
-                application,
-                version,
-                instance_type,
-                node,
-            } => self.place(*application, *version, instance_type, *node),
-            Action::SetGoal {
-                instance,
-                generation,
-                goal,
-            } => self.change_goal(*instance, *generation, *goal),
-            Action::Withdraw {
-                instance,
-                generation,
-            } => self.withdraw(*instance, *generation),
-            Action::BeginDrain {
-                instance,
-                generation,
-            } => self.begin_drain(*instance, *generation),
-            Action::Restore {
-                instance,
-                generation,
-            } => self.restore(*instance, *generation),
-            Action::Unassign {
-                instance,
-                generation,
-            } => self.unassign(*instance, *generation),
+            Action::Place { application, version, instance_type, node } => {
+                self.place(*application, *version, instance_type, *node)
+            }
+            Action::SetGoal { instance, generation, goal } => self.change_goal(*instance, *generation, *goal),
+            Action::Withdraw { instance, generation } => self.withdraw(*instance, *generation),
+            Action::BeginDrain { instance, generation } => self.begin_drain(*instance, *generation),
+            Action::Restore { instance, generation } => self.restore(*instance, *generation),
+            Action::Unassign { instance, generation } => self.unassign(*instance, *generation),
             Action::CompleteStep { job, step } => self.complete_step(*job, *step),
             Action::Retreat { application, from } => self.auto_rollback(*application, *from),
-            Action::EndWarm {
-                application,
-                version,
-                until,
-            } => self.end_warm(*application, *version, *until),
+            Action::EndWarm { application, version, until } => self.end_warm(*application, *version, *until),
         }
     }
 }

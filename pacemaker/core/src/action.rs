@@ -5,9 +5,7 @@
 //! again. A stale action changes nothing, and [`Outcome::Acted`](crate::command::Outcome::Acted) reports it.
 
 use common::assignment::PackageReference;
-use common::id::{
-    ApplicationId, Generation, InstanceId, InstanceTypeName, JobId, NodeId, VersionNumber,
-};
+use common::id::{ApplicationId, Generation, InstanceId, InstanceTypeName, JobId, NodeId, VersionNumber};
 use common::instance::{Failure, InstanceGoal};
 use common::job::StepName;
 use common::node::Role;

@@ -31,12 +31,7 @@ impl State {
         self.apply_for(command, ctx, None)
     }
 
-    fn apply_for(
-        &mut self,
-        command: &Command,
-        ctx: &ApplyContext,
-        by: Option<&Author>,
-    ) -> Result<Outcome, Rejection> {
+    fn apply_for(&mut self, command: &Command, ctx: &ApplyContext, by: Option<&Author>) -> Result<Outcome, Rejection> {
         let mut change = Transition::new(self, *ctx);
         change.by = by.map(|by| by.name.clone());
         let outcome = command.rules().apply(&mut change)?;
@@ -60,8 +55,7 @@ impl State {
 
     fn check_initialized(&self, command: &Command) -> Result<(), Rejection> {
         if !matches!(command, Command::InitializeCluster(_)) && !self.is_initialized() {
-            return Err(RejectionCode::ClusterState
-                .with("the cluster does not exist yet: initialize it first"));
+            return Err(RejectionCode::ClusterState.with("the cluster does not exist yet: initialize it first"));
         }
         Ok(())
     }
@@ -70,17 +64,10 @@ impl State {
     ///
     /// Refusals are not remembered: they had no effect, so a repeated request is checked again.
     fn apply_once(&mut self, once: &Once, ctx: &ApplyContext) -> Result<Outcome, Rejection> {
-        let Once {
-            key,
-            command,
-            fingerprint,
-            by,
-            story,
-        } = once;
+        let Once { key, command, fingerprint, by, story } = once;
         if key.is_empty() || key.chars().count() > ONCE_KEY_MAX_CHARACTERS {
-            return Err(RejectionCode::Invalid.with(format!(
-                "an idempotency key must have 1 to {ONCE_KEY_MAX_CHARACTERS} characters"
-            )));
+            return Err(RejectionCode::Invalid
+                .with(format!("an idempotency key must have 1 to {ONCE_KEY_MAX_CHARACTERS} characters")));
         }
         if let Command::Once(inner) = &**command {
             return inner.apply(&mut Transition::new(self, *ctx));
@@ -91,17 +78,14 @@ impl State {
         };
         if let Some(record) = self.once.get(key) {
             if record.fingerprint != fingerprint {
-                return Err(RejectionCode::Invalid.with(format!(
-                    "the idempotency key `{key}` was used for another request: use a new one"
-                )));
+                return Err(RejectionCode::Invalid
+                    .with(format!("the idempotency key `{key}` was used for another request: use a new one")));
             }
             return Ok(record.outcome.clone());
         }
         self.check_protocol(command)?;
         self.check_initialized(command)?;
-        let draft = by
-            .as_ref()
-            .and_then(|by| self.draft_change(command, by, ctx));
+        let draft = by.as_ref().and_then(|by| self.draft_change(command, by, ctx));
         let outcome = self.apply_for(command, ctx, by.as_ref())?;
         if let Some(draft) = draft {
             self.record_change(draft, command, &outcome);
@@ -128,10 +112,7 @@ impl State {
             };
             self.once.remove(&oldest);
         }
-        let record = OnceRecord {
-            fingerprint,
-            outcome,
-        };
+        let record = OnceRecord { fingerprint, outcome };
         self.once.insert(key.to_owned(), record);
         self.once_order.insert(index, key.to_owned());
     }

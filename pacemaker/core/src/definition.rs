@@ -55,9 +55,7 @@ use crate::records::settings::{Value, setting_key};
 impl State {
     /// The definition of an application; a blank one if it does not exist.
     pub fn definition(&self, workspace: &WorkspaceStub, name: &ApplicationName) -> Definition {
-        self.deployed_to(workspace, name)
-            .map(|application| self.definition_of(application))
-            .unwrap_or_default()
+        self.deployed_to(workspace, name).map(|application| self.definition_of(application)).unwrap_or_default()
     }
 
     /// The definition of an application with its current release.
@@ -77,24 +75,11 @@ impl State {
             protection: _,
  server_major: _,
         } = application;
-        let ApplicationRules {
-            access,
-            maintenance,
-            error_pages,
-            pages,
-            redirects,
-            trial: _,
-            failed_trial: _,
-        } = &**rules;
+        let ApplicationRules { access, maintenance, error_pages, pages, redirects, trial: _, failed_trial: _ } =
+            &**rules;
         let html = |digest: &Digest| pages.get(digest).cloned();
         let domains = domains.iter().map(|(name, of)| {
-            (
-                name.clone(),
-                DomainDocument {
-                    instance_type: of.clone(),
-                    redirect_to: redirects.get(name).cloned(),
-                },
-            )
+            (name.clone(), DomainDocument { instance_type: of.clone(), redirect_to: redirects.get(name).cloned() })
         });
         let definition = Definition {
             code: None,
@@ -105,23 +90,11 @@ impl State {
             keep: keep.clone(),
             domains: domains.collect(),
             access: access.clone(),
-            maintenance: maintenance
-                .as_ref()
-                .map(|one| (one.clone(), one.page.as_ref().and_then(html))),
-            error_pages: error_pages
-                .iter()
-                .filter_map(|(status, page)| Some((*status, html(page)?)))
-                .collect(),
+            maintenance: maintenance.as_ref().map(|one| (one.clone(), one.page.as_ref().and_then(html))),
+            error_pages: error_pages.iter().filter_map(|(status, page)| Some((*status, html(page)?))).collect(),
             crons: added_crons.clone(),
-            drains: self
-                .log_drains(*id)
-                .iter()
-                .map(|one| (one.receiver.clone(), one.url.clone()))
-                .collect(),
-            channels: self
-                .shared_channels(*id)
-                .map(|(_, channel)| channel)
-                .collect(),
+            drains: self.log_drains(*id).iter().map(|one| (one.receiver.clone(), one.url.clone())).collect(),
+            channels: self.shared_channels(*id).map(|(_, channel)| channel).collect(),
             repository: repository.as_deref().map(Repository::settings),
             previews: previews.clone(),
             stopped: *stopped,
@@ -132,22 +105,11 @@ impl State {
         }
     }
 
-    fn shared_channels(
-        &self,
-        id: ApplicationId,
-    ) -> impl Iterator<Item = (ChannelId, Subscription)> {
+    fn shared_channels(&self, id: ApplicationId) -> impl Iterator<Item = (ChannelId, Subscription)> {
         self.channels()
             .map(|(number, channel)| (number, &channel.subscription))
             .filter(move |(_, one)| one.scope == Scope::Application(id) && one.user.is_none())
-            .map(|(number, one)| {
-                (
-                    number,
-                    Subscription {
-                        scope: Scope::Cluster,
-                        ..one.clone()
-                    },
-                )
-            })
+            .map(|(number, one)| (number, Subscription { scope: Scope::Cluster, ..one.clone() }))
     }
 }
 
@@ -190,11 +152,7 @@ impl Code {
     /// A short name for the source and the manifest.
     pub fn id(&self) -> String {
         // A document names the images by themselves, so applying a new one must not outdate its ID.
-        let types = self
-            .spec
-            .instance_types
-            .iter()
-            .filter_map(InstanceTypeSpec::image_reference);
+        let types = self.spec.instance_types.iter().filter_map(InstanceTypeSpec::image_reference);
         let manifest = types.fold(self.manifest.clone(), |text, image| text.replace(image, ""));
         let digest = Digest::of(format!("{} {manifest}", self.source.digest).as_bytes());
         format!("{:.16}", digest.as_str())
@@ -204,25 +162,16 @@ impl Code {
 impl Application {
     /// The values of `pm set` for the current version, or for the first one.
     pub fn overrides(&self) -> &Overrides {
-        self.current_version()
-            .map_or(&self.overrides, |version| &version.overrides)
+        self.current_version().map_or(&self.overrides, |version| &version.overrides)
     }
 
     /// True if commands have changed its settings since a release was created.
     pub fn has_changed_since(&self, release: &Version) -> bool {
-        let lacks = |service: &ServiceSpec| {
-            release
-                .spec
-                .services
-                .iter()
-                .all(|one| one.name != service.name)
-        };
+        let lacks = |service: &ServiceSpec| release.spec.services.iter().all(|one| one.name != service.name);
         self.current.is_none_or(|current| release.number < current)
             && (*self.settings() != release.settings
                 || *self.overrides() != release.overrides
-                || self
-                    .current_version()
-                    .is_some_and(|current| current.workspace_secrets != release.workspace_secrets)
+                || self.current_version().is_some_and(|current| current.workspace_secrets != release.workspace_secrets)
                 || self.attached.iter().any(lacks)
                 || self.keep.iter().any(|path| !path.is_in(&release.spec.keep)))
     }
@@ -231,21 +180,16 @@ impl Application {
     pub fn previous_code(&self) -> Option<&Version> {
         let current = self.current_version()?;
         let previous = self.previous.and_then(|number| self.versions.get(&number));
-        previous
-            .into_iter()
-            .chain(self.versions.values().rev())
-            .find(|one| {
-                !one.is_untried
-                    && one.retreat.is_none()
-                    && (&one.package, &one.manifest) != (&current.package, &current.manifest)
-            })
+        previous.into_iter().chain(self.versions.values().rev()).find(|one| {
+            !one.is_untried
+                && one.retreat.is_none()
+                && (&one.package, &one.manifest) != (&current.package, &current.manifest)
+        })
     }
 }
 
 pub(crate) fn variables_of(settings: &Settings<Value>) -> Variables {
-    let all = settings
-        .iter()
-        .map(|(of, name, value)| (setting_key(of, name), value.clone()));
+    let all = settings.iter().map(|(of, name, value)| (setting_key(of, name), value.clone()));
     all.collect()
 }
 

@@ -105,11 +105,7 @@ impl CodeSource {
     const fn settings_of(self) -> Option<ApplicationId> {
         match self {
             Self::PromotionWithSettings(original) => Some(original),
-            Self::Upload
-            | Self::ChangedUpload
-            | Self::Rebuild
-            | Self::Pull
-            | Self::Promotion(_) => None,
+            Self::Upload | Self::ChangedUpload | Self::Rebuild | Self::Pull | Self::Promotion(_) => None,
         }
     }
 
@@ -192,20 +188,12 @@ impl State {
     }
 
     /// Lets a dry run compare with the current release while a job runs. Only for a copy of the state.
-    pub fn set_aside_job(
-        &mut self,
-        workspace: &WorkspaceStub,
-        name: &ApplicationName,
-    ) -> Option<JobId> {
+    pub fn set_aside_job(&mut self, workspace: &WorkspaceStub, name: &ApplicationName) -> Option<JobId> {
         let id = self.deployed_to(workspace, name)?.id;
         let application = self.applications.get_mut(&id)?;
         let job = application.busy_with()?;
         (application.job, application.procedure) = (None, None);
-        (
-            application.switch,
-            application.update,
-            application.page_check,
-        ) = (None, None, None);
+        (application.switch, application.update, application.page_check) = (None, None, None);
         self.transfers.remove(&id);
         Some(job)
     }

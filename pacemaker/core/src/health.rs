@@ -51,37 +51,24 @@ impl State {
         let application = self.applications.get(&instance.application)?;
         let (version, spec) = self.type_of(instance).filter(|(_, spec)| has_pages(spec))?;
         // A framework may accept the real domain, and refuse the generated one.
-        let mut domains = application
-            .domains
-            .iter()
-            .filter(|(_, of)| **of == spec.name)
-            .map(|(name, _)| name);
-        let domain = domains
-            .find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(name));
+        let mut domains = application.domains.iter().filter(|(_, of)| **of == spec.name).map(|(name, _)| name);
+        let domain = domains.find(|name| !name.is_wildcard() && !application.rules.redirects.contains_key(name));
         Some(PageSource {
             backend: self.backend(instance, spec)?,
             instance_type: spec.name.clone(),
             node: self.node(instance.node)?.clone(),
-            host: domain
-                .map(ToString::to_string)
-                .or_else(|| self.internal_host(application, version, spec))?,
+            host: domain.map(ToString::to_string).or_else(|| self.internal_host(application, version, spec))?,
         })
     }
 
     /// An instance that serves a type in a release.
     fn source_in(&self, version: &Version, name: &InstanceTypeName) -> Option<PageSource> {
-        self.page_source(
-            self.serving_instances(version, version.instance_type(name)?)
-                .first()?,
-        )
+        self.page_source(self.serving_instances(version, version.instance_type(name)?).first()?)
     }
 }
 
 fn troubles(reports: &NodeReports) -> impl Iterator<Item = &InstanceTrouble> {
     // The last report of a dead router stays.
-    let fresh = reports
-        .routers
-        .values()
-        .filter(|one| reports.now.since(one.at) < Span::seconds(5));
+    let fresh = reports.routers.values().filter(|one| reports.now.since(one.at) < Span::seconds(5));
     fresh.flat_map(|one| &one.report.troubles)
 }

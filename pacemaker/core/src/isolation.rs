@@ -32,8 +32,7 @@ impl State {
     /// The confinement of a release's new processes while isolation is on.
     fn confinement_if_on(&self, application: &Application, version: &Version) -> Confinement {
         // Users reach a server only through its protocol, except for the shell that runs beside one in an image.
-        let is_plain_server =
-            application.serves.is_some() && version.spec.images().next().is_none();
+        let is_plain_server = application.serves.is_some() && version.spec.images().next().is_none();
         if is_plain_server || !version.has_sandbox {
             return Confinement::NONE;
         }
@@ -42,11 +41,7 @@ impl State {
 
     /// The confinement of a release's new processes.
     pub(crate) fn confinement(&self, application: &Application, version: &Version) -> Confinement {
-        if self.is_isolated() {
-            self.confinement_if_on(application, version)
-        } else {
-            Confinement::NONE
-        }
+        if self.is_isolated() { self.confinement_if_on(application, version) } else { Confinement::NONE }
     }
 
     /// The confinement of an instance that starts on a node now. A node that cannot isolate gets no new instances, but
@@ -69,16 +64,11 @@ impl State {
     pub(crate) fn boundary(&self) -> Option<Boundary> {
         let isolation = &self.network.isolation;
         isolation.is_on?;
-        let mut boundary = Boundary {
-            closed: BTreeSet::new(),
-            open: isolation.opened.clone(),
-        };
+        let mut boundary = Boundary { closed: BTreeSet::new(), open: isolation.opened.clone() };
         for node in self.nodes.values() {
             let addresses = self.addresses_of(node);
             for port in public_ports(node) {
-                let open = addresses
-                    .iter()
-                    .map(|address| SocketAddr::new(*address, port));
+                let open = addresses.iter().map(|address| SocketAddr::new(*address, port));
                 boundary.open.extend(open);
             }
             boundary.closed.extend(addresses);
@@ -98,9 +88,7 @@ impl State {
 /// The ports on which a node's router listens. A TCP port that another program has taken is not among them.
 fn public_ports(node: &NodeRecord) -> Vec<u16> {
     match node.router_ports {
-        Some(ports) if node.has_role(Role::Router) => {
-            [&[ports.http], ports.https.as_slice(), &node.tcp_ports].concat()
-        }
+        Some(ports) if node.has_role(Role::Router) => [&[ports.http], ports.https.as_slice(), &node.tcp_ports].concat(),
         _ => Vec::new(),
     }
 }

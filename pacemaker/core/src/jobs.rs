@@ -25,6 +25,5 @@ pub(crate) use self::lifecycle::waiting_step;
 pub(crate) use self::run::plan_runs;
 pub(crate) use self::silence::command_deadlines;
 pub(crate) use self::steps::{
-    STARTING_STEPS, plan_step, steps_of_deployment, switch_deadline, switching_steps, with_release,
-    with_services,
+    STARTING_STEPS, plan_step, steps_of_deployment, switch_deadline, switching_steps, with_release, with_services,
 };

@@ -13,11 +13,7 @@
 //! The crate is pure: no clock, no randomness, no IO, no async, no map without an order. The shell (crate `pacemaker`)
 //! writes commands to the log, applies them here, and notifies watchers. It calls [`plan()`] after every applied
 //! command, after every report with news, and at [`next_deadline`], and repeats this until the plan is empty.
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::indexing_slicing,
-    clippy::arithmetic_side_effects
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 mod act;
 pub mod action;

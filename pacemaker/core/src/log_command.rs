@@ -68,12 +68,7 @@ pub(crate) struct AuditMessage {
 
 impl AuditMessage {
     pub(crate) fn new(scope: Scope, text: impl Into<String>) -> Self {
-        Self {
-            scope,
-            text: text.into(),
-            is_private: false,
-            creates: None,
-        }
+        Self { scope, text: text.into(), is_private: false, creates: None }
     }
 
     pub(crate) fn cluster(text: impl Into<String>) -> Self {
@@ -82,10 +77,7 @@ impl AuditMessage {
 
     /// About the rights of users and programs.
     pub(crate) fn access(text: impl Into<String>) -> Self {
-        Self {
-            is_private: true,
-            ..Self::cluster(text)
-        }
+        Self { is_private: true, ..Self::cluster(text) }
     }
 
     pub(crate) fn application(application: ApplicationId, text: impl Into<String>) -> Self {
@@ -100,9 +92,6 @@ impl AuditMessage {
         text: String,
     ) -> Option<Self> {
         let scope = state.deployment_scope(workspace, name)?;
-        Some(Self {
-            creates: Some((workspace.clone(), name.clone())),
-            ..Self::new(scope, text)
-        })
+        Some(Self { creates: Some((workspace.clone(), name.clone())), ..Self::new(scope, text) })
     }
 }

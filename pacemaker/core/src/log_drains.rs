@@ -86,9 +86,8 @@ impl LogCommand for RemoveLogDrain {
         change.state.find_application(self.application)?;
         if self.find(change.state).is_none() {
             let (drain, typed) = (self.drain, change.state.typed(self.application));
-            let reason = format!(
-                "the application has no log drain {drain}: `pm app log-drain list {typed}` shows them"
-            );
+            let reason =
+                format!("the application has no log drain {drain}: `pm app log-drain list {typed}` shows them");
             return Err(RejectionCode::Invalid.with(reason));
         }
         change.remove_log_drains(self.application, |id| id == self.drain);
@@ -118,11 +117,7 @@ impl Transition<'_> {
     }
 
     /// Removes the chosen drains of an application.
-    pub(crate) fn remove_log_drains(
-        &mut self,
-        application: ApplicationId,
-        is_chosen: impl Fn(LogDrainId) -> bool,
-    ) {
+    pub(crate) fn remove_log_drains(&mut self, application: ApplicationId, is_chosen: impl Fn(LogDrainId) -> bool) {
         let all = &mut self.state.log_drains.by_application;
         let drains = all.remove(&application).into_iter().flatten();
         let (removed, remaining): (Vec<_>, Vec<_>) = drains.partition(|drain| is_chosen(drain.id));
@@ -184,16 +179,13 @@ impl State {
     pub fn log_drain_view(&self, drain: &LogDrain, reports: &NodeReports) -> LogDrainView {
         let status_on = |node: &NodeId| reports.hearts.get(node)?.report.log_drains.get(&drain.id);
         let nodes = drain.nodes.iter().filter(|node| self.is_node(**node));
-        let reported = nodes
-            .clone()
-            .filter_map(|node| Some((*node, status_on(node)?)));
+        let reported = nodes.clone().filter_map(|node| Some((*node, status_on(node)?)));
         let total = |metric: fn(&LogDrainStatus) -> u64| {
             let values = reported.clone().map(|(_, status)| metric(status));
             values.fold(0, u64::saturating_add)
         };
-        let errors = reported.clone().filter_map(|(node, status)| {
-            Some((node, status.failures, status.last_error.as_ref()?))
-        });
+        let errors =
+            reported.clone().filter_map(|(node, status)| Some((node, status.failures, status.last_error.as_ref()?)));
         let worst = errors.max_by_key(|(_, failures, error)| (*failures, error.at));
         let is_silent = |node: &&NodeId| {
             let silent = self.silent_roles(**node);

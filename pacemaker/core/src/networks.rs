@@ -39,9 +39,7 @@ fn names(application: &Application, name: &str, aliases: &[String]) -> Vec<Strin
 fn endpoint_address(endpoint: &str) -> Option<String> {
     let (scheme, rest) = endpoint.split_once("://")?;
     let host = rest.split('/').next()?;
-    let has_port = host
-        .rsplit_once(':')
-        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let has_port = host.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     Some(match scheme {
         _ if has_port => host.to_owned(),
         "http" => format!("{host}:80"),
@@ -61,28 +59,20 @@ impl State {
     pub(crate) fn network_of(
         &self,
         node: NodeId,
-        TypeRef {
-            application,
-            version,
-            spec,
-        }: TypeRef<'_>,
+        TypeRef { application, version, spec }: TypeRef<'_>,
         confinement: Confinement,
         credentials: &mut ServiceCredentials,
     ) -> Option<AssignedNetwork> {
         let is_needed = spec.wants_network() || version.has_failover();
-        let is_possible = has_ability(
-            &self.nodes.get(&node)?.node.description,
-            Capability::Network,
-        );
+        let is_possible = has_ability(&self.nodes.get(&node)?.node.description, Capability::Network);
         // A confined process rather fails than gets the machine's network.
         if !(confinement.network || is_needed && is_possible) {
             return None;
         }
         // A service comes before a type of the same name, because its credentials use the name.
         let services = version.spec.services.iter().rev();
-        let mut peers: Vec<Peer> = services
-            .filter_map(|service| self.service_peer(node, application, service, credentials))
-            .collect();
+        let mut peers: Vec<Peer> =
+            services.filter_map(|service| self.service_peer(node, application, service, credentials)).collect();
         let others = version.types().filter(|other| other.name != spec.name);
         peers.extend(others.filter_map(|other| self.type_peer(application, version, other)));
         peers.extend(self.allowing_peers(application));
@@ -122,9 +112,7 @@ impl State {
         provided
             .filter_map(|service| credentials.get(service.name.as_str())?.reveal().as_object())
             .filter(|known| !known.contains_key(FORWARDED) && !known.contains_key(HAND_WRITTEN))
-            .filter_map(|known| {
-                address(known).or_else(|| endpoint_address(known.get("endpoint")?.as_str()?))
-            })
+            .filter_map(|known| address(known).or_else(|| endpoint_address(known.get("endpoint")?.as_str()?)))
             .collect()
     }
 
@@ -136,10 +124,8 @@ impl State {
                 let lender = self.applications.get(&origin.application).into_iter();
                 let mut lent = lender.flat_map(|lender| &lender.services);
                 // Copies from before protocol version 5 have no mark.
-                !lent.any(|lent| {
-                    lent.name == origin.service
-                        && self.source_of(origin.application, lent) == Source::Free
-                })
+                !lent
+                    .any(|lent| lent.name == origin.service && self.source_of(origin.application, lent) == Source::Free)
             }
             Source::Own(_) | Source::Offered(_) | Source::Gone => true,
         }
@@ -157,59 +143,39 @@ impl State {
         let application = command.application;
         let mut network = self.network_of(node, command, confinement, credentials)?;
         let current = application.current_version().into_iter();
-        let running = current.flat_map(|version| {
-            version
-                .types()
-                .filter_map(|spec| self.type_peer(application, version, spec))
-        });
+        let running =
+            current.flat_map(|version| version.types().filter_map(|spec| self.type_peer(application, version, spec)));
         for peer in running.filter(|peer| !peer.instances.is_empty()) {
             let name = peer.names.first();
             if name == network.names.first() {
                 network.names = vec![COMMAND_NAME.to_owned()];
                 network.peers.push(peer);
-            } else if let Some(absent) = network.peers.iter_mut().find(|known| {
-                known.names.first() == name
-                    && known.targets.is_empty()
-                    && known.instances.is_empty()
-            }) {
-                *absent = Peer {
-                    names: absent.names.clone(),
-                    ..peer
-                };
+            } else if let Some(absent) = network
+                .peers
+                .iter_mut()
+                .find(|known| known.names.first() == name && known.targets.is_empty() && known.instances.is_empty())
+            {
+                *absent = Peer { names: absent.names.clone(), ..peer };
             }
         }
         Some(network)
     }
 
     /// A type as others reach it; none for a standalone one in the machine's network.
-    fn type_peer(
-        &self,
-        application: &Application,
-        version: &Version,
-        spec: &InstanceTypeSpec,
-    ) -> Option<Peer> {
-        let version = application
-            .current_version()
-            .filter(|_| version.untouched.contains(&spec.name))
-            .unwrap_or(version);
-        let has_all_ports = spec.wants_network()
-            || version.has_failover()
-            || self.confinement(application, version).network;
+    fn type_peer(&self, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> Option<Peer> {
+        let version =
+            application.current_version().filter(|_| version.untouched.contains(&spec.name)).unwrap_or(version);
+        let has_all_ports =
+            spec.wants_network() || version.has_failover() || self.confinement(application, version).network;
         let instances: Vec<PeerInstance> = self
             .serving_instances(version, spec)
             .iter()
             .filter_map(|one| {
-                Some(PeerInstance {
-                    id: one.id,
-                    node: self.node_summary(one.node)?.address,
-                    port: one.seen.port,
-                })
+                Some(PeerInstance { id: one.id, node: self.node_summary(one.node)?.address, port: one.seen.port })
             })
             .collect();
-        let targets = instances
-            .iter()
-            .filter_map(|one| Some(SocketAddr::new(one.node, one.port?).to_string()))
-            .collect();
+        let targets =
+            instances.iter().filter_map(|one| Some(SocketAddr::new(one.node, one.port?).to_string())).collect();
         (has_all_ports || !spec.standalone).then(|| Peer {
             names: names(application, spec.name.as_str(), &spec.sandbox.aliases),
             port: spec.sandbox.port.unwrap_or(HTTP_PORT),
@@ -223,19 +189,14 @@ impl State {
 
     /// The types of other applications in the workspace that allow this one, under their full names.
     fn allowing_peers(&self, caller: &Application) -> Vec<Peer> {
-        let others = self
-            .applications
-            .values()
-            .filter(|other| other.workspace == caller.workspace && other.id != caller.id);
+        let others =
+            self.applications.values().filter(|other| other.workspace == caller.workspace && other.id != caller.id);
         let mut peers = Vec::new();
         for (other, version) in others.filter_map(|other| Some((other, other.current_version()?))) {
             let types = version.types();
             for spec in types.filter(|spec| spec.sandbox.allow_from.contains(&caller.name)) {
                 let names = vec![full_name(other, spec.name.as_str())];
-                peers.extend(
-                    self.type_peer(other, version, spec)
-                        .map(|peer| Peer { names, ..peer }),
-                );
+                peers.extend(self.type_peer(other, version, spec).map(|peer| Peer { names, ..peer }));
             }
         }
         peers
@@ -243,10 +204,7 @@ impl State {
 
     /// The applications that any version of this one allows, so that they also learn of a withdrawal.
     fn allowed_callers(&self, application: &Application) -> Vec<&Application> {
-        let types = application
-            .versions
-            .values()
-            .flat_map(|version| &version.spec.instance_types);
+        let types = application.versions.values().flat_map(|version| &version.spec.instance_types);
         let names: BTreeSet<_> = types.flat_map(|spec| &spec.sandbox.allow_from).collect();
         if names.is_empty() {
             return Vec::new();
@@ -272,50 +230,30 @@ impl State {
             return None;
         }
         let protocol = known.get("protocol")?.as_str()?;
-        let port = KINDS
-            .iter()
-            .find(|kind| kind.protocol == protocol && kind.database.is_some())?
-            .port;
+        let port = KINDS.iter().find(|kind| kind.protocol == protocol && kind.database.is_some())?.port;
         // The empty server of a lost database is only for its restore.
         let state_of = |id, name: &ServiceName| {
-            if self.is_lost(id, name) {
-                ServerState::Absent
-            } else {
-                self.server_state(id, name)
-            }
+            if self.is_lost(id, name) { ServerState::Absent } else { self.server_state(id, name) }
         };
         let server_state = match self.source_of(owner, service) {
             Source::Borrowed(origin) => state_of(origin.application, &origin.service),
-            Source::Own(_) | Source::Offered(_) | Source::Gone | Source::Free => {
-                state_of(owner, &service.name)
-            }
+            Source::Own(_) | Source::Offered(_) | Source::Gone | Source::Free => state_of(owner, &service.name),
         };
-        let (here, fails_over) = (
-            self.node_summary(node)?.address,
-            fails_over(credentials.reveal()),
-        );
+        let (here, fails_over) = (self.node_summary(node)?.address, fails_over(credentials.reveal()));
         let local_port = match server_state {
-            ServerState::Running { address, port } => {
-                (address == here && !fails_over).then_some(port)
-            }
+            ServerState::Running { address, port } => (address == here && !fails_over).then_some(port),
             ServerState::Absent | ServerState::Waiting(_) | ServerState::Failed(_) => None,
         };
         let target = match server_state {
             ServerState::Running { address, port } => SocketAddr::new(address, port).to_string(),
-            ServerState::Absent | ServerState::Waiting(_) | ServerState::Failed(_) => address(
-                known
-                    .get(FORWARDED)
-                    .and_then(Value::as_object)
-                    .unwrap_or(&known),
-            )?,
+            ServerState::Absent | ServerState::Waiting(_) | ServerState::Failed(_) => {
+                address(known.get(FORWARDED).and_then(Value::as_object).unwrap_or(&known))?
+            }
         };
         // Other hostnames stay, because certificates are checked against them.
         let host = known.get("hostname")?.as_str()?;
         if host == "localhost" || host.parse::<IpAddr>().is_ok() {
-            known.insert(
-                FORWARDED.to_owned(),
-                json!({ "hostname": service.name, "port": port }),
-            );
+            known.insert(FORWARDED.to_owned(), json!({ "hostname": service.name, "port": port }));
             *credentials = Hidden::new(Value::Object(known));
         }
         Some(Peer {
@@ -337,27 +275,18 @@ impl Transition<'_> {
         let changed = state.applications.get(&id);
         let served = changed.and_then(|one| one.serves.as_ref());
         let owner = served.map_or(id, |service| service.application);
-        let borrowers = served
-            .into_iter()
-            .flat_map(|_| state.borrowers(owner))
-            .map(|(one, _)| one);
+        let borrowers = served.into_iter().flat_map(|_| state.borrowers(owner)).map(|(one, _)| one);
         let versions = state
             .applications
             .get(&owner)
             .into_iter()
             .chain(borrowers)
-            .chain(
-                changed
-                    .into_iter()
-                    .flat_map(|one| state.allowed_callers(one)),
-            )
+            .chain(changed.into_iter().flat_map(|one| state.allowed_callers(one)))
             .flat_map(|one| one.versions.values());
         let versions = versions.filter(|version| {
             !version.instances.is_empty()
                 && (version.has_failover()
-                    || state
-                        .instances_of(version)
-                        .any(|instance| instance.confinement.network)
+                    || state.instances_of(version).any(|instance| instance.confinement.network)
                     || version.types().any(InstanceTypeSpec::wants_network))
         });
         // The heart of a server must learn that a deployment is about to add a standby.

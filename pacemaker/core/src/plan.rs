@@ -151,17 +151,12 @@ impl Planner {
 
     /// When to plan again even if no report arrives. Always later than `now`, and valid after an empty plan.
     pub fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        [self.silences.next(now), self.alarms.next(now)]
-            .into_iter()
-            .flatten()
-            .min()
+        [self.silences.next(now), self.alarms.next(now)].into_iter().flatten().min()
     }
 
     /// Notices the changes of the state, and new reports.
     fn sync(&mut self, state: &State, reports: &NodeReports) {
-        let is_older = self
-            .last_seen
-            .is_some_and(|last_seen| state.applied() < last_seen);
+        let is_older = self.last_seen.is_some_and(|last_seen| state.applied() < last_seen);
         if is_older || reports.elected < self.elected {
             *self = Self::default();
         }
@@ -179,10 +174,8 @@ impl Planner {
             }
             Some(last_seen) => {
                 let next = Generation(last_seen.0.saturating_add(1));
-                let applications = state
-                    .changed_applications
-                    .range((next, ApplicationId(0))..)
-                    .map(|(_, application)| *application);
+                let applications =
+                    state.changed_applications.range((next, ApplicationId(0))..).map(|(_, application)| *application);
                 self.due.extend(applications);
                 for (_, node) in state.changed_nodes.range((next, NodeId(0))..) {
                     self.candidates.sync(state, reports, *node);
@@ -214,10 +207,7 @@ impl Planner {
 
     /// Returns the hearts that have reported since the last plan.
     fn newly_reported(&mut self, reports: &NodeReports) -> BTreeSet<NodeId> {
-        let known = self
-            .last_reports
-            .iter()
-            .map(|(node, stamp)| (*node, *stamp));
+        let known = self.last_reports.iter().map(|(node, stamp)| (*node, *stamp));
         let mut known = known.peekable();
         let mut fresh: Vec<(NodeId, (Timestamp, u64, u64))> = Vec::new();
         for (node, node_report) in &reports.hearts {
@@ -231,30 +221,21 @@ impl Planner {
         self.last_reports.extend(fresh.iter().copied());
         if self.last_reports.len() != reports.hearts.len() {
             // Some hearts are missing: the reports are a new leader's, or a node was removed.
-            self.last_reports
-                .retain(|node, _| reports.hearts.contains_key(node));
+            self.last_reports.retain(|node, _| reports.hearts.contains_key(node));
             self.candidates = Candidates::default();
         }
         fresh.into_iter().map(|(node, _)| node).collect()
     }
 
     /// Sets the alarm of an application that needs no action now.
-    fn reschedule(
-        &mut self,
-        state: &State,
-        application: &Application,
-        is_at_rest: bool,
-        now: Timestamp,
-    ) {
+    fn reschedule(&mut self, state: &State, application: &Application, is_at_rest: bool, now: Timestamp) {
         if is_at_rest {
             self.due.remove(&application.id);
         }
         let deadline = if is_at_rest {
             application.warm.map(|warm| warm.until)
         } else {
-            deadlines_of(state, application, self.elected)
-                .filter(|deadline| *deadline > now)
-                .min()
+            deadlines_of(state, application, self.elected).filter(|deadline| *deadline > now).min()
         };
         self.alarms.set(application.id, deadline);
     }
@@ -298,11 +279,7 @@ impl Alarms {
 }
 
 /// When something about an application is due even if nothing happens.
-fn deadlines_of(
-    state: &State,
-    application: &Application,
-    elected: Timestamp,
-) -> impl Iterator<Item = Timestamp> {
+fn deadlines_of(state: &State, application: &Application, elected: Timestamp) -> impl Iterator<Item = Timestamp> {
     let warm = application.warm.map(|warm| warm.until);
     switch_deadline(state, application)
         .into_iter()

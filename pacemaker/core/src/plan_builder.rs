@@ -27,12 +27,7 @@ pub(crate) struct PlanBuilder<'a> {
 }
 
 impl<'a> PlanBuilder<'a> {
-    pub(crate) fn new(
-        state: &'a State,
-        reports: &'a NodeReports,
-        reach: Reachability<'a>,
-        now: Timestamp,
-    ) -> Self {
+    pub(crate) fn new(state: &'a State, reports: &'a NodeReports, reach: Reachability<'a>, now: Timestamp) -> Self {
         Self {
             state,
             reports,
@@ -66,10 +61,7 @@ impl<'a> PlanBuilder<'a> {
     pub(crate) fn is_acknowledged(&self, generation: Generation) -> bool {
         let needed = generation.min(self.state.routes_generation());
         self.state.live_routers().all(|router| {
-            self.reports
-                .routers
-                .get(&router.node.id)
-                .is_some_and(|report| report.report.routes >= needed)
+            self.reports.routers.get(&router.node.id).is_some_and(|report| report.report.routes >= needed)
         })
     }
 
@@ -80,13 +72,7 @@ impl<'a> PlanBuilder<'a> {
             self.reports
                 .routers
                 .get(&router.node.id)
-                .is_some_and(|report| {
-                    report
-                        .report
-                        .in_flight
-                        .get(&instance)
-                        .is_none_or(|count| *count == 0)
-                })
+                .is_some_and(|report| report.report.in_flight.get(&instance).is_none_or(|count| *count == 0))
         })
     }
 }

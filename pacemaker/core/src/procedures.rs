@@ -29,21 +29,14 @@ use crate::transition::Transition;
 
 impl Procedure {
     const fn new(work: Work) -> Self {
-        Self {
-            work,
-            awaited: BTreeSet::new(),
-            failure: None,
-            is_aborted: false,
-        }
+        Self { work, awaited: BTreeSet::new(), failure: None, is_aborted: false }
     }
 
     /// True if nothing else may change its application.
     const fn is_exclusive(&self) -> bool {
         match &self.work {
             Work::Return(_) => true,
-            Work::FirstStart(work) => {
-                work.is_first && !matches!(work.stage, FirstStartStage::Deploying)
-            }
+            Work::FirstStart(work) => work.is_first && !matches!(work.stage, FirstStartStage::Deploying),
             Work::Restore(_) | Work::Rebalance(_) => false,
         }
     }
@@ -60,11 +53,7 @@ impl Procedure {
                 return false;
             };
             let aborted = || (part.state == JobState::Aborted).then(|| aborted(*id));
-            self.failure = self
-                .failure
-                .take()
-                .or_else(|| part.failure.clone())
-                .or_else(aborted);
+            self.failure = self.failure.take().or_else(|| part.failure.clone()).or_else(aborted);
             !part.state.is_final()
         });
     }
@@ -133,11 +122,7 @@ impl Transition<'_> {
     }
 
     /// Begins the next stage. Fails as busy if that must wait. Given a failure, a stage must not be refused again.
-    fn next_stage_of(
-        &mut self,
-        job: JobId,
-        procedure: &mut Procedure,
-    ) -> Result<Progress, Rejection> {
+    fn next_stage_of(&mut self, job: JobId, procedure: &mut Procedure) -> Result<Progress, Rejection> {
         if procedure.is_aborted {
             procedure.failure.get_or_insert_with(|| aborted(job));
         }
@@ -235,10 +220,7 @@ impl Transition<'_> {
         (job.state, job.finished) = (state, Some(now));
         job.failure = failure
             .filter(|_| state == JobState::Failed)
-            .map(|failure| JobFailure {
-                step: step.unwrap_or(failure.step),
-                ..failure
-            });
+            .map(|failure| JobFailure { step: step.unwrap_or(failure.step), ..failure });
         for entry in job.steps.iter_mut().filter(|entry| !entry.state.is_final()) {
             let is_skipped = state != JobState::Succeeded && Some(entry.name) != step;
             entry.state = if is_skipped { JobState::Aborted } else { state };

@@ -69,8 +69,7 @@ impl LogCommand for Protect {
         application.check_not_managed()?;
         match &self.approvers {
             Some(_) if application.followed.is_some() => {
-                let reason =
-                    "a preview cannot be protected, because it is deleted with its pull request";
+                let reason = "a preview cannot be protected, because it is deleted with its pull request";
                 return Err(RejectionCode::Invalid.with(reason));
             }
             Some(approvers) if !state.has_protection() => state.set_approvers(approvers)?,
@@ -85,12 +84,7 @@ impl LogCommand for Protect {
         let accepted = state.supports(Feature::WholePoints).then_some(uncovered);
         if let Some(application) = change.application(self.application) {
             let known = application.protection.take();
-            let mut protection = known.unwrap_or_else(|| {
-                Box::new(Protection {
-                    since,
-                    ..Protection::default()
-                })
-            });
+            let mut protection = known.unwrap_or_else(|| Box::new(Protection { since, ..Protection::default() }));
             // Any token may repeat this command, so it accepts no later services.
             protection.accepted = protection.accepted.or(accepted);
             application.protection = self.approvers.is_some().then_some(protection);
@@ -125,31 +119,21 @@ impl State {
     /// Also revokes what a token may have prepared: invitations of the approvers, join tokens, and earlier approvals.
     fn set_approvers(&mut self, approvers: &BTreeSet<UserName>) -> Result<(), Rejection> {
         if approvers.is_empty() {
-            let reason =
-                "protection needs a user who approves risky requests: add `--approver NAME`";
+            let reason = "protection needs a user who approves risky requests: add `--approver NAME`";
             return Err(RejectionCode::Invalid.with(reason));
         }
         let users = &mut self.people.persons;
-        let has_signed_in = |name: &&UserName| {
-            users
-                .get(name)
-                .is_some_and(|user| user.last_login.is_some())
-        };
+        let has_signed_in = |name: &&UserName| users.get(name).is_some_and(|user| user.last_login.is_some());
         if let Some(name) = approvers.iter().find(|name| !has_signed_in(name)) {
             return Err(RejectionCode::PersonNotFound.with(format!(
                 "`{name}` is not a user who has signed in: run `pm user invite {name}`, and let them open the link"
             )));
         }
-        for (_, user) in users
-            .iter_mut()
-            .filter(|(name, _)| approvers.contains(name))
-        {
+        for (_, user) in users.iter_mut().filter(|(name, _)| approvers.contains(name)) {
             user.invitation = None;
         }
         if let Some(cluster) = &mut self.cluster {
-            cluster
-                .join_tokens
-                .retain(|_, grant| grant.used_by.is_some());
+            cluster.join_tokens.retain(|_, grant| grant.used_by.is_some());
         }
         self.approvals.approvers.clone_from(approvers);
         self.approvals.requests.clear();
@@ -189,9 +173,7 @@ impl State {
     /// True if a node has the live data of a protected application.
     pub fn has_protected_data(&self, node: NodeId) -> bool {
         let mut all = self.applications.values();
-        all.any(|application| {
-            application.data_node == Some(node) && self.protected_owner(application.id).is_some()
-        })
+        all.any(|application| application.data_node == Some(node) && self.protected_owner(application.id).is_some())
     }
 
     /// A point of the last week.
@@ -204,7 +186,8 @@ impl State {
         let point = application.point(number);
         point.filter(|point| now.since(point.at) <= PROTECTED_PERIOD).ok_or_else(|| {
             let typed = self.typed(application.id);
-            RejectionCode::Invalid.with(format!("there is no point {number} from the last week: `pm protect {typed}` lists the points"))
+            RejectionCode::Invalid
+                .with(format!("there is no point {number} from the last week: `pm protect {typed}` lists the points"))
         })
     }
 
@@ -212,20 +195,14 @@ impl State {
     ///
     /// # Errors
     /// If there is no such application.
-    pub fn protection_view(
-        &self,
-        id: ApplicationId,
-        now: Timestamp,
-    ) -> Result<ProtectionView, Rejection> {
+    pub fn protection_view(&self, id: ApplicationId, now: Timestamp) -> Result<ProtectionView, Rejection> {
         let application = self.find_application(id)?;
         let Some(protection) = &application.protection else {
             return Ok(ProtectionView::default());
         };
         let mut points = protection.points.clone();
         points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
-        let requests = self
-            .open_requests(now)
-            .filter(|request| request.scope == Scope::Application(id));
+        let requests = self.open_requests(now).filter(|request| request.scope == Scope::Application(id));
         Ok(ProtectionView {
             since: Some(protection.since),
             approvers: self.approvals.approvers.clone(),

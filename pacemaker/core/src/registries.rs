@@ -27,83 +27,52 @@ impl LogCommand for SetRegistry {
     const NEEDS: Option<Feature> = Some(Feature::Registries);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let verb = if self.registry.is_some() {
-            "added"
-        } else {
-            "removed"
-        };
+        let verb = if self.registry.is_some() { "added" } else { "removed" };
         let scope = state.workspace_scope(&self.workspace)?;
         let text = format!("{verb} the registry {}", self.host);
         Some(AuditMessage::new(scope, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let Some(workspace) = change
-            .state
-            .workspace_by_stub(&self.workspace)
-            .map(|one| one.id)
-        else {
+        let Some(workspace) = change.state.workspace_by_stub(&self.workspace).map(|one| one.id) else {
             let reason = format!("there is no workspace `{}`", self.workspace);
             return Err(RejectionCode::WorkspaceNotFound.with(reason));
         };
-        let mut entries = change
-            .state
-            .registries
-            .get(&workspace)
-            .cloned()
-            .unwrap_or_default();
+        let mut entries = change.state.registries.get(&workspace).cloned().unwrap_or_default();
         match &self.registry {
             Some(registry) => drop(entries.insert(self.host.clone(), registry.clone())),
             None if entries.remove(&self.host).is_some() => {}
             None => {
-                let reason = format!(
-                    "the workspace has no registry {}: `pm workspace registry list` shows them",
-                    self.host
-                );
+                let reason =
+                    format!("the workspace has no registry {}: `pm workspace registry list` shows them", self.host);
                 return Err(RejectionCode::Invalid.with(reason));
             }
         }
         if entries.len() > REGISTRIES_PER_WORKSPACE_MAX {
-            let reason =
-                format!("a workspace can have at most {REGISTRIES_PER_WORKSPACE_MAX} registries");
+            let reason = format!("a workspace can have at most {REGISTRIES_PER_WORKSPACE_MAX} registries");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
         change.state.registries.insert(workspace, entries);
-        change
-            .state
-            .registries
-            .retain(|_, entries| !entries.is_empty());
+        change.state.registries.retain(|_, entries| !entries.is_empty());
         Ok(Outcome::Done)
     }
 }
 
 impl State {
     /// The registries of a workspace, each with its sealed access.
-    pub fn registries(
-        &self,
-        workspace: &WorkspaceStub,
-    ) -> impl Iterator<Item = (RegistryView, &Sealed)> {
+    pub fn registries(&self, workspace: &WorkspaceStub) -> impl Iterator<Item = (RegistryView, &Sealed)> {
         let id = self.workspace_by_stub(workspace).map(|one| one.id);
-        id.into_iter()
-            .flat_map(|id| self.registries_of(id))
-            .map(|(host, registry)| {
-                let view = RegistryView {
-                    registry: host.clone(),
-                    mirror: registry.mirror.clone(),
-                    username: registry.username.clone(),
-                };
-                (view, &registry.access)
-            })
+        id.into_iter().flat_map(|id| self.registries_of(id)).map(|(host, registry)| {
+            let view = RegistryView {
+                registry: host.clone(),
+                mirror: registry.mirror.clone(),
+                username: registry.username.clone(),
+            };
+            (view, &registry.access)
+        })
     }
 
-    pub(crate) fn registries_of(
-        &self,
-        workspace: WorkspaceId,
-    ) -> impl Iterator<Item = (&String, &Registry)> {
-        self.registries
-            .get(&workspace)
-            .or_else(|| self.registries.get(&self.home_of(workspace)))
-            .into_iter()
-            .flatten()
+    pub(crate) fn registries_of(&self, workspace: WorkspaceId) -> impl Iterator<Item = (&String, &Registry)> {
+        self.registries.get(&workspace).or_else(|| self.registries.get(&self.home_of(workspace))).into_iter().flatten()
     }
 }

@@ -21,9 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::application::ServiceSpec;
 use common::assignment::{ServiceCredentials, directory_name, service_credentials};
 use common::credentials::add_variables;
-use common::id::{
-    ApplicationId, ApplicationName, Generation, InstanceTypeName, JobId, ServiceName,
-};
+use common::id::{ApplicationId, ApplicationName, Generation, InstanceTypeName, JobId, ServiceName};
 use common::job::{JobKind, StepName};
 use common::manifest::service::serverless;
 use common::protocol::Feature;
@@ -87,10 +85,7 @@ impl LogCommand for RecordServices {
         let record = change.state.jobs.get(&self.job);
         let record = record.filter(|record| record.step() == Some(StepName::Services));
         let Some((kind, target)) = record.map(|record| (record.job.kind, record.target())) else {
-            return Err(stale(format!(
-                "job {} is not waiting for services",
-                self.job
-            )));
+            return Err(stale(format!("job {} is not waiting for services", self.job)));
         };
         if kind == JobKind::Delete {
             change.keep_final_backups(target.application, |_| true);
@@ -132,9 +127,7 @@ impl State {
         } else {
             let version = application.versions.get(&record.job.version_number)?;
             // A rollback may need a service that is still being deleted. That cleanup would delete the new one too.
-            let is_being_deleted = |service: &ServiceSpec| {
-                application.going.iter().any(|old| old.name == service.name)
-            };
+            let is_being_deleted = |service: &ServiceSpec| application.going.iter().any(|old| old.name == service.name);
             if version.spec.services.iter().any(is_being_deleted) {
                 return None;
             }
@@ -155,17 +148,13 @@ impl Application {
     /// The number of the valid password of each service.
     pub fn passwords(&self) -> BTreeMap<ServiceName, u32> {
         let rotations = self.rotations.iter();
-        rotations
-            .map(|(name, rotation)| (name.clone(), rotation.number))
-            .collect()
+        rotations.map(|(name, rotation)| (name.clone(), rotation.number)).collect()
     }
 
     /// The names of a version's directories on their node.
     pub(crate) fn directories_of(&self, version: &Version) -> Vec<String> {
         let directories = version.directories();
-        directories
-            .map(|service| self.directory(&service.name))
-            .collect()
+        directories.map(|service| self.directory(&service.name)).collect()
     }
 
     /// The name of a directory on its node. A directory has no password, so its rotation counts how often one with
@@ -202,8 +191,7 @@ impl Transition<'_> {
             return;
         };
         for service in services {
-            let is_same =
-                |known: &ServiceSpec| known.name == service.name && known.plugin == service.plugin;
+            let is_same = |known: &ServiceSpec| known.name == service.name && known.plugin == service.plugin;
             application.services.retain(|known| !is_same(known));
             application.services.push(service);
         }
@@ -215,18 +203,13 @@ impl Version {
     /// Copies the credentials of servers that another version also uses.
     fn adopt_credentials(&mut self, newer: &ServiceCredentials) {
         let provisioned = self.spec.services.iter();
-        let provisioned =
-            provisioned.filter(|service| serverless().all(|free| free != service.plugin.as_str()));
+        let provisioned = provisioned.filter(|service| serverless().all(|free| free != service.plugin.as_str()));
         for service in provisioned {
             let name = service.name.as_str();
-            let known = self
-                .credentials
-                .as_mut()
-                .and_then(|known| known.get_mut(name));
+            let known = self.credentials.as_mut().and_then(|known| known.get_mut(name));
             let provider = Some(service.plugin.as_str());
-            let newer = newer
-                .get(name)
-                .filter(|newer| newer.reveal().get("provider").and_then(Value::as_str) == provider);
+            let newer =
+                newer.get(name).filter(|newer| newer.reveal().get("provider").and_then(Value::as_str) == provider);
             if let Some((known, newer)) = known.zip(newer) {
                 known.clone_from(newer);
             }
@@ -243,10 +226,7 @@ impl Version {
         add_variables(env, &self.spec.services, &self.service_credentials());
         let mut settings = self.settings.clone();
         for (name, sealed) in &self.workspace_secrets {
-            settings
-                .all
-                .entry(name.clone())
-                .or_insert_with(|| crate::records::settings::Value::Secret(sealed.clone()));
+            settings.all.entry(name.clone()).or_insert_with(|| crate::records::settings::Value::Secret(sealed.clone()));
         }
         add_to(env, &settings, instance_type)
     }
@@ -260,26 +240,12 @@ impl Version {
 }
 
 /// Refuses a service that an application does not have.
-pub(crate) fn check_service(
-    application: &Application,
-    service: &ServiceName,
-) -> Result<(), Rejection> {
-    if application
-        .services
-        .iter()
-        .any(|spec| spec.name == *service)
-    {
+pub(crate) fn check_service(application: &Application, service: &ServiceName) -> Result<(), Rejection> {
+    if application.services.iter().any(|spec| spec.name == *service) {
         return Ok(());
     }
-    let known: Vec<&str> = application
-        .services
-        .iter()
-        .map(|spec| spec.name.as_str())
-        .collect();
+    let known: Vec<&str> = application.services.iter().map(|spec| spec.name.as_str()).collect();
     let available = join_or(&known, ", ", "none");
-    let reason = format!(
-        "`{}` has no service `{service}`; it has {available}",
-        application.name
-    );
+    let reason = format!("`{}` has no service `{service}`; it has {available}", application.name);
     Err(RejectionCode::Invalid.with(reason))
 }

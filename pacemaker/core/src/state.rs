@@ -10,8 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use common::digest::Digest;
 use common::id::{
-    ApplicationId, ApplicationName, Generation, InstanceId, JobId, NodeId, RunId, WorkspaceId,
-    WorkspaceStub,
+    ApplicationId, ApplicationName, Generation, InstanceId, JobId, NodeId, RunId, WorkspaceId, WorkspaceStub,
 };
 use common::job::{Job, JobKind};
 use common::node::{Node, NodeState, Role};
@@ -217,10 +216,7 @@ impl State {
 
     /// The cluster's time limits.
     pub fn settings(&self) -> ClusterSettings {
-        self.cluster
-            .as_ref()
-            .map(|cluster| cluster.settings)
-            .unwrap_or_default()
+        self.cluster.as_ref().map(|cluster| cluster.settings).unwrap_or_default()
     }
 
     /// The role of the token with this SHA-256 in hexadecimal.
@@ -268,8 +264,7 @@ impl State {
 
     /// The name of a node; empty if it does not exist.
     pub(crate) fn node_name(&self, node: NodeId) -> String {
-        self.node(node)
-            .map_or_else(String::new, |node| node.description.name.clone())
+        self.node(node).map_or_else(String::new, |node| node.description.name.clone())
     }
 
     /// True for a node that has joined and was not removed, so its certificate is valid.
@@ -284,10 +279,7 @@ impl State {
 
     /// The node that registered or joined with this key.
     pub fn node_by_key(&self, key: &str) -> Option<NodeId> {
-        self.nodes
-            .values()
-            .find(|node| node.node.description.key == key)
-            .map(|node| node.node.id)
+        self.nodes.values().find(|node| node.node.description.key == key).map(|node| node.node.id)
     }
 
     /// The number of instances on a node, including those that are leaving it.
@@ -321,12 +313,7 @@ impl State {
     }
 
     /// Jobs of one application or of all, newest first, with IDs below `before`.
-    pub fn jobs(
-        &self,
-        application: Option<ApplicationId>,
-        before: Option<JobId>,
-        limit: usize,
-    ) -> Vec<Job> {
+    pub fn jobs(&self, application: Option<ApplicationId>, before: Option<JobId>, limit: usize) -> Vec<Job> {
         self.visible_jobs(application, before, |_| true, limit, |_| true)
     }
 
@@ -344,11 +331,7 @@ impl State {
             .rev()
             .map(|record| &record.job)
             .filter(|job| is_listed(job.kind))
-            .filter(|job| {
-                job.parent
-                    .and_then(|id| self.job(id))
-                    .is_none_or(|parent| !is_listed(parent.kind))
-            })
+            .filter(|job| job.parent.and_then(|id| self.job(id)).is_none_or(|parent| !is_listed(parent.kind)))
             .filter(|job| before.is_none_or(|before| job.id < before))
             .filter(|job| application.is_none_or(|application| job.application == application))
             .filter(|job| is_visible(job.application))
@@ -372,27 +355,19 @@ impl State {
     }
 
     pub(crate) fn workspace_by_stub(&self, stub: &WorkspaceStub) -> Option<&Workspace> {
-        self.workspaces
-            .values()
-            .find(|workspace| workspace.stub == *stub)
+        self.workspaces.values().find(|workspace| workspace.stub == *stub)
     }
 
     /// The application with this name, ignoring case.
-    pub(crate) fn application_by_name(
-        &self,
-        workspace: WorkspaceId,
-        name: &ApplicationName,
-    ) -> Option<&Application> {
-        self.applications.values().find(|application| {
-            application.workspace == workspace && application.name.is_same(name.as_str())
-        })
+    pub(crate) fn application_by_name(&self, workspace: WorkspaceId, name: &ApplicationName) -> Option<&Application> {
+        self.applications
+            .values()
+            .find(|application| application.workspace == workspace && application.name.is_same(name.as_str()))
     }
 
     /// Routers that must acknowledge a table before a change continues.
     pub(crate) fn live_routers(&self) -> impl Iterator<Item = &NodeRecord> {
-        self.nodes
-            .values()
-            .filter(|node| node.is_reporting(Role::Router) && node.node.state != NodeState::Stopped)
+        self.nodes.values().filter(|node| node.is_reporting(Role::Router) && node.node.state != NodeState::Stopped)
     }
 
     pub(crate) fn node_summary(&self, node: NodeId) -> Option<NodeSummary> {
@@ -402,21 +377,16 @@ impl State {
 
     /// True while an administrator drains a node, even if it is silent.
     pub fn is_draining(&self, node: NodeId) -> bool {
-        self.node_summary(node)
-            .is_some_and(|brief| brief.is_draining)
+        self.node_summary(node).is_some_and(|brief| brief.is_draining)
     }
 
     /// The number of a node's instances that should run but do not yet.
     pub(crate) fn starting_on(&self, node: &NodeRecord) -> u64 {
-        node.starting
-            .unwrap_or_else(|| self.count_starting_on(node))
+        node.starting.unwrap_or_else(|| self.count_starting_on(node))
     }
 
     pub(crate) fn count_starting_on(&self, node: &NodeRecord) -> u64 {
-        let count = self
-            .instances_of_node(node)
-            .filter(|instance| instance.is_starting())
-            .count();
+        let count = self.instances_of_node(node).filter(|instance| instance.is_starting()).count();
         u64::try_from(count).unwrap_or(u64::MAX)
     }
 

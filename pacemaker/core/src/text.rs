@@ -9,10 +9,7 @@ use crate::records::outcome::{Rejection, RejectionCode};
 
 /// The longest beginning of a text that fits into this many bytes.
 pub(crate) fn truncate(text: &str, bytes: usize) -> String {
-    let end = (0..=bytes.min(text.len()))
-        .rev()
-        .find(|end| text.is_char_boundary(*end))
-        .unwrap_or_default();
+    let end = (0..=bytes.min(text.len())).rev().find(|end| text.is_char_boundary(*end)).unwrap_or_default();
     text.get(..end).unwrap_or_default().to_owned()
 }
 
@@ -23,9 +20,8 @@ pub(crate) fn truncate_message(text: &str) -> String {
 
 /// The longest end of a text that fits into this many bytes.
 pub(crate) fn tail(text: &str, bytes: usize) -> String {
-    let start = (text.len().saturating_sub(bytes)..=text.len())
-        .find(|start| text.is_char_boundary(*start))
-        .unwrap_or_default();
+    let start =
+        (text.len().saturating_sub(bytes)..=text.len()).find(|start| text.is_char_boundary(*start)).unwrap_or_default();
     text.get(start..).unwrap_or_default().to_owned()
 }
 
@@ -33,9 +29,8 @@ pub(crate) fn tail(text: &str, bytes: usize) -> String {
 pub(crate) fn check_text(label: &str, text: &str) -> Result<(), Rejection> {
     let count = text.chars().count();
     if count == 0 || count > NAME_MAX_CHARACTERS || text.chars().any(char::is_control) {
-        return Err(RejectionCode::Invalid.with(format!(
-            "{label} must have 1 to {NAME_MAX_CHARACTERS} characters, and no control characters"
-        )));
+        return Err(RejectionCode::Invalid
+            .with(format!("{label} must have 1 to {NAME_MAX_CHARACTERS} characters, and no control characters")));
     }
     Ok(())
 }
@@ -44,9 +39,8 @@ pub(crate) fn check_text(label: &str, text: &str) -> Result<(), Rejection> {
 pub(crate) fn check_tags(label: &str, tags: &BTreeMap<String, Value>) -> Result<(), Rejection> {
     let size = serde_json::to_vec(tags).map_or(usize::MAX, |bytes| bytes.len());
     if size > TAGS_MAX_BYTES {
-        return Err(RejectionCode::LimitExceeded.with(format!(
-            "the tags of {label} have {size} bytes of JSON, and the limit is {TAGS_MAX_BYTES}"
-        )));
+        return Err(RejectionCode::LimitExceeded
+            .with(format!("the tags of {label} have {size} bytes of JSON, and the limit is {TAGS_MAX_BYTES}")));
     }
     Ok(())
 }

@@ -43,23 +43,15 @@ impl State {
             return None;
         }
         let builders = self.nodes.values().filter(|node| node.takes_builds());
-        builders
-            .map(|record| &record.node)
-            .find(|node| has_ability(&node.description, Capability::Toolchains))
+        builders.map(|record| &record.node).find(|node| has_ability(&node.description, Capability::Toolchains))
     }
 
     /// The release whose tools the next one keeps. A new preview has those of its original.
     pub(crate) fn tool_baseline<'a>(&'a self, application: &'a Application) -> Option<&'a Version> {
-        let own = |application: &'a Application| {
-            application
-                .versions
-                .get(&application.current.or(application.previous)?)
-        };
-        own(application).or_else(|| {
-            own(self
-                .preview_source(application)
-                .filter(|original| original.name == application.name)?)
-        })
+        let own =
+            |application: &'a Application| application.versions.get(&application.current.or(application.previous)?);
+        own(application)
+            .or_else(|| own(self.preview_source(application).filter(|original| original.name == application.name)?))
     }
 
     /// Completes the tools of a manifest, given those of the release `before`. Returns those that it must do without,
@@ -74,22 +66,15 @@ impl State {
         let mut left_out = Vec::new();
         for runtime in spec.runtimes_mut() {
             for tool in &mut runtime.tools {
-                tool.is_optional = !matches!(inheritance, Inheritance::Update(_))
-                    && before.iter().all(|old| old.name != tool.name);
+                tool.is_optional =
+                    !matches!(inheritance, Inheritance::Update(_)) && before.iter().all(|old| old.name != tool.name);
             }
             if let Some(language) = self.language_to_fetch(runtime, before, inheritance) {
                 runtime.tools.push(language);
                 runtime.tools.sort_by_key(|tool| Tool::rank(&tool.name));
             }
-            runtime
-                .tools
-                .iter_mut()
-                .for_each(|tool| self.inherit(tool, before, inheritance));
-            left_out.extend(
-                runtime
-                    .tools
-                    .extract_if(.., |tool| tool.toolchain.is_none() && !can_fetch),
-            );
+            runtime.tools.iter_mut().for_each(|tool| self.inherit(tool, before, inheritance));
+            left_out.extend(runtime.tools.extract_if(.., |tool| tool.toolchain.is_none() && !can_fetch));
         }
         if !spec.tools().is_empty() {
             spec.prepare.get_or_insert_with(PrepareSpec::default);
@@ -109,15 +94,13 @@ impl State {
         let is_needed = matches!(inheritance, Inheritance::Update(_))
             || kept_toolchain(&request, before).is_some()
             || self.installed_version(runtime).is_none();
-        (is_needed && !runtime.has_own_language() && range::is_valid(&runtime.version))
-            .then_some(request)
+        (is_needed && !runtime.has_own_language() && range::is_valid(&runtime.version)).then_some(request)
     }
 
     /// Gives a tool the toolchain of the release before, or for an update, the series to stay in.
     fn inherit(&self, request: &mut ToolSpec, before: &[ToolSpec], inheritance: Inheritance) {
         let kept = kept_toolchain(request, before);
-        let (Inheritance::Update(now), Some(tool)) = (inheritance, Tool::find(&request.name))
-        else {
+        let (Inheritance::Update(now), Some(tool)) = (inheritance, Tool::find(&request.name)) else {
             request.toolchain = kept.cloned();
             return;
         };
@@ -134,25 +117,16 @@ impl State {
 
     fn newest_installed(&self, plugin: &str, wanted: &str) -> Option<Vec<u32>> {
         let tool = Tool::of_runtime(plugin)?;
-        let runtimes = self
-            .nodes
-            .values()
-            .flat_map(|node| &node.node.description.runtimes);
-        let versions = runtimes
-            .filter(|(name, _)| name.as_str() == plugin)
-            .flat_map(|(_, versions)| versions);
+        let runtimes = self.nodes.values().flat_map(|node| &node.node.description.runtimes);
+        let versions = runtimes.filter(|(name, _)| name.as_str() == plugin).flat_map(|(_, versions)| versions);
         let versions = versions.filter_map(|version| range::release(version));
-        versions
-            .filter(|version| tool.allows(wanted, version))
-            .max()
+        versions.filter(|version| tool.allows(wanted, version)).max()
     }
 
     /// The toolchains of all releases, each once.
     fn stored_toolchains(&self) -> Vec<&Toolchain> {
         let versions = self.all_versions();
-        let mut all: Vec<&Toolchain> = versions
-            .flat_map(|version| version.spec.toolchains())
-            .collect();
+        let mut all: Vec<&Toolchain> = versions.flat_map(|version| version.spec.toolchains()).collect();
         all.sort_by_key(|toolchain| &toolchain.package.digest);
         all.dedup();
         all
@@ -160,23 +134,15 @@ impl State {
 
     /// The choices that the build of a release has to make.
     pub(crate) fn open_tools(&self, spec: &VersionSpec) -> OpenTools {
-        let mut wanted: Vec<ToolSpec> = spec
-            .tools()
-            .into_iter()
-            .filter(|tool| tool.toolchain.is_none())
-            .cloned()
-            .collect();
+        let mut wanted: Vec<ToolSpec> =
+            spec.tools().into_iter().filter(|tool| tool.toolchain.is_none()).cloned().collect();
         if wanted.is_empty() {
             return OpenTools::default();
         }
         wanted.sort_by_key(|tool| Tool::rank(&tool.name));
         let stored = self.stored_toolchains().into_iter();
-        let stored =
-            stored.filter(|toolchain| wanted.iter().any(|tool| tool.name == toolchain.name));
-        OpenTools {
-            stored: stored.cloned().collect(),
-            wanted,
-        }
+        let stored = stored.filter(|toolchain| wanted.iter().any(|tool| tool.name == toolchain.name));
+        OpenTools { stored: stored.cloned().collect(), wanted }
     }
 }
 
@@ -186,30 +152,19 @@ fn kept_toolchain<'a>(request: &ToolSpec, before: &'a [ToolSpec]) -> Option<&'a 
     let same = before.iter().find(|old| old.is_same_request(request));
     same.and_then(|old| old.toolchain.as_ref()).or_else(|| {
         let mut toolchains = before.iter().filter_map(|old| old.toolchain.as_ref());
-        toolchains.find(|old| {
-            old.name == request.name && tool.allows(&request.wanted, &range::numbers(&old.version))
-        })
+        toolchains.find(|old| old.name == request.name && tool.allows(&request.wanted, &range::numbers(&old.version)))
     })
 }
 
 impl Transition<'_> {
     /// Records the toolchains that a build has chosen. They stay even if it fails, so the next attempt fetches nothing.
-    pub(crate) fn pin_tools(
-        &mut self,
-        job: JobId,
-        node: NodeId,
-        choices: &[ToolSpec],
-    ) -> Result<(), Rejection> {
+    pub(crate) fn pin_tools(&mut self, job: JobId, node: NodeId, choices: &[ToolSpec]) -> Result<(), Rejection> {
         self.check_building(job, Some(node))?;
-        let mut toolchains = choices
-            .iter()
-            .filter_map(|choice| choice.toolchain.as_ref());
+        let mut toolchains = choices.iter().filter_map(|choice| choice.toolchain.as_ref());
         if !toolchains.all(|toolchain| self.state.has_package(&toolchain.package.digest)) {
             return Err(stale("a toolchain is not in the store"));
         }
-        let (id, number) = self
-            .target_of(job)
-            .ok_or_else(|| stale(format!("there is no job {job}")))?;
+        let (id, number) = self.target_of(job).ok_or_else(|| stale(format!("there is no job {job}")))?;
         if let Some(application) = self.application(id)
             && let Some(version) = application.versions.get_mut(&number)
         {

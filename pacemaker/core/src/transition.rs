@@ -119,11 +119,7 @@ impl<'a> Transition<'a> {
     }
 
     /// Returns a version whose routes may change.
-    pub(crate) fn version(
-        &mut self,
-        application: ApplicationId,
-        version: VersionNumber,
-    ) -> Option<&mut Version> {
+    pub(crate) fn version(&mut self, application: ApplicationId, version: VersionNumber) -> Option<&mut Version> {
         self.application(application)?.versions.get_mut(&version)
     }
 
@@ -164,9 +160,7 @@ impl<'a> Transition<'a> {
     /// Returns a job that may change.
     pub(crate) fn job(&mut self, id: JobId) -> Option<&mut JobRecord> {
         let state = &self.state;
-        self.jobs
-            .entry(id)
-            .or_insert_with(|| state.jobs.get(&id).map(|record| record.job.clone()));
+        self.jobs.entry(id).or_insert_with(|| state.jobs.get(&id).map(|record| record.job.clone()));
         self.state.jobs.get_mut(&id)
     }
 
@@ -218,10 +212,7 @@ impl<'a> Transition<'a> {
 
     /// What is remembered of a removed instance. None if it never had a process.
     fn gone_record(&self, instance: &Instance) -> Option<GoneInstance> {
-        let has_run = !matches!(
-            instance.seen.state,
-            InstanceState::Allocated | InstanceState::Registered
-        );
+        let has_run = !matches!(instance.seen.state, InstanceState::Allocated | InstanceState::Registered);
         (has_run && self.state.supports(Feature::GoneInstances)).then(|| GoneInstance {
             id: instance.id,
             instance_type: instance.instance_type.clone(),
@@ -262,28 +253,20 @@ impl<'a> Transition<'a> {
     fn snapshot_node(&mut self, id: NodeId) {
         let state = &self.state;
         self.nodes.entry(id).or_insert_with(|| {
-            state.nodes.get(&id).map(|node| NodeBefore {
-                builds: node.builds.clone(),
-                changed: node.changed,
-            })
+            state.nodes.get(&id).map(|node| NodeBefore { builds: node.builds.clone(), changed: node.changed })
         });
     }
 
     fn snapshot_instance(&mut self, id: InstanceId) {
         let state = &self.state;
-        self.instances
-            .entry(id)
-            .or_insert_with(|| state.instances.get(&id).map(InstanceBefore::of));
+        self.instances.entry(id).or_insert_with(|| state.instances.get(&id).map(InstanceBefore::of));
     }
 
     /// Changes the goal of an instance.
     pub(crate) fn set_goal(&mut self, id: InstanceId, goal: InstanceGoal, assigned: bool) {
         let (index, now) = (self.index(), self.now());
         let known = self.state.instances.get(&id);
-        let confinement = known.map(|known| {
-            self.state
-                .confinement_on(known.node, known.application, known.version)
-        });
+        let confinement = known.map(|known| self.state.confinement_on(known.node, known.application, known.version));
         let Some((instance, confinement)) = self.instance(id).zip(confinement) else {
             return;
         };

@@ -58,10 +58,7 @@ pub(crate) async fn node(arguments: &[String]) -> Fallible<()> {
         routers: common::public_url::RouterPorts::plain(4253),
         administrator_token: ADMINISTRATOR.to_owned(),
         node_token: NODE.to_owned(),
-        settings: ClusterSettings {
-            node_ttl: NODE_TTL,
-            ..ClusterSettings::default()
-        },
+        settings: ClusterSettings { node_ttl: NODE_TTL, ..ClusterSettings::default() },
         wall_clock: WallClock::system(),
         ssh: None,
         version: env!("CARGO_PKG_VERSION"),
@@ -108,9 +105,8 @@ impl Cluster {
     pub(crate) async fn start(system: System, directory: &Path) -> Fallible<Self> {
         std::fs::create_dir_all(directory)?;
         let ports = || -> Fallible<Vec<u16>> {
-            let listeners: Vec<TcpListener> = (0..3)
-                .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))
-                .collect::<Result<_, _>>()?;
+            let listeners: Vec<TcpListener> =
+                (0..3).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<_, _>>()?;
             let ports = listeners.iter().map(|one| Ok(one.local_addr()?.port()));
             ports.collect()
         };
@@ -120,10 +116,7 @@ impl Cluster {
             ports: ports()?,
             peer_ports: ports()?,
             processes: BTreeMap::new(),
-            http: reqwest::Client::builder()
-                .no_proxy()
-                .pool_max_idle_per_host(CONNECTIONS)
-                .build()?,
+            http: reqwest::Client::builder().no_proxy().pool_max_idle_per_host(CONNECTIONS).build()?,
         };
         for one in 0..3 {
             cluster.spawn(one)?;
@@ -144,9 +137,7 @@ impl Cluster {
         let mut command = match &self.system {
             System::Pacemaker(program) => {
                 let mut command = Command::new(program);
-                command
-                    .args(["node", &(one + 1).to_string(), &port])
-                    .arg(data);
+                command.args(["node", &(one + 1).to_string(), &port]).arg(data);
                 command
             }
             System::Etcd => {
@@ -169,10 +160,7 @@ impl Cluster {
                 command
             }
         };
-        let process = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?;
+        let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         self.processes.insert(one, process);
         Ok(())
     }
@@ -254,8 +242,7 @@ impl Cluster {
                 let url = format!("http://127.0.0.1:{port}/v3/maintenance/status");
                 let request = self.http.post(url).body("{}");
                 let status: Value = request.send().await.ok()?.json().await.ok()?;
-                let is_leader =
-                    status["leader"].as_str()? == status["header"]["member_id"].as_str()?;
+                let is_leader = status["leader"].as_str()? == status["header"]["member_id"].as_str()?;
                 is_leader.then_some(one)
             }
         }
@@ -301,12 +288,7 @@ impl Cluster {
     }
 
     /// A request of an administrator to one of the pacemakers.
-    pub(crate) fn admin_request(
-        &self,
-        one: usize,
-        method: http::Method,
-        path: &str,
-    ) -> RequestBuilder {
+    pub(crate) fn admin_request(&self, one: usize, method: http::Method, path: &str) -> RequestBuilder {
         let url = format!("http://127.0.0.1:{}{path}", self.ports[one]);
         self.http.request(method, url).bearer_auth(ADMINISTRATOR)
     }
@@ -340,9 +322,7 @@ impl Connection {
     /// True when the write was accepted.
     pub(crate) async fn write(&mut self, cluster: &Cluster, number: u64) -> Fallible<bool> {
         let (path, body) = cluster.body(self.one, number);
-        let mut request = http::Request::post(path)
-            .header(HOST, "127.0.0.1")
-            .header(CONTENT_TYPE, "application/json");
+        let mut request = http::Request::post(path).header(HOST, "127.0.0.1").header(CONTENT_TYPE, "application/json");
         if cluster.system != System::Etcd {
             request = request.header(AUTHORIZATION, format!("Bearer {NODE}"));
         }

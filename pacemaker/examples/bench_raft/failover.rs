@@ -16,10 +16,7 @@ async fn fail_over(cluster: &mut Arc<Cluster>) -> Fallible<Duration> {
         cluster.write(*one, 0).await;
     }
     let exclusive = Arc::get_mut(cluster).ok_or("a client is still running")?;
-    let mut process = exclusive
-        .processes
-        .remove(&leader)
-        .ok_or("it is not running")?;
+    let mut process = exclusive.processes.remove(&leader).ok_or("it is not running")?;
     process.kill()?;
     let started = Instant::now();
     let mut tries = tokio::task::JoinSet::new();
@@ -51,11 +48,7 @@ async fn fail_over(cluster: &mut Arc<Cluster>) -> Fallible<Duration> {
 }
 
 /// Prints the median and the worst.
-pub(crate) async fn compare(
-    clusters: &mut [Arc<Cluster>],
-    kills: u64,
-    table: &Table,
-) -> Fallible<()> {
+pub(crate) async fn compare(clusters: &mut [Arc<Cluster>], kills: u64, table: &Table) -> Fallible<()> {
     let mut times: Vec<Vec<f64>> = Vec::new();
     for cluster in &mut *clusters {
         let mut samples = Vec::new();
@@ -66,9 +59,7 @@ pub(crate) async fn compare(
     }
     if kills > 0 {
         table.row("kill -9 to write, p50 ms", &times);
-        let worst = times
-            .iter()
-            .map(|times| vec![times.iter().copied().fold(0.0, f64::max)]);
+        let worst = times.iter().map(|times| vec![times.iter().copied().fold(0.0, f64::max)]);
         table.row("kill -9 to write, worst ms", &worst.collect::<Vec<_>>());
     }
     Ok(())

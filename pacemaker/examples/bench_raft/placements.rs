@@ -23,12 +23,7 @@ const ROUNDS: usize = 3;
 const PACKAGE: &[u8] = b"nothing";
 
 /// Prints what it found; etcd places nothing.
-pub(crate) async fn compare(
-    systems: &[System],
-    directory: &Path,
-    placements: u64,
-    table: &Table,
-) -> Fallible<()> {
+pub(crate) async fn compare(systems: &[System], directory: &Path, placements: u64, table: &Table) -> Fallible<()> {
     let mut found = vec![Vec::new(); systems.len()];
     for round in 0..ROUNDS {
         for (number, system) in systems.iter().enumerate() {
@@ -82,11 +77,7 @@ async fn register(cluster: &Cluster, leader: usize, number: usize) -> Fallible<u
         "runtimes": { "paasmaker.runtime.shell": ["1"] },
     });
     let request = cluster.admin_request(leader, Method::POST, "/v1/nodes");
-    let answer = request
-        .json(&description)
-        .send()
-        .await?
-        .error_for_status()?;
+    let answer = request.json(&description).send().await?.error_for_status()?;
     let answer: Value = answer.json().await?;
     Ok(answer["node"].as_u64().ok_or("no number")?)
 }
@@ -109,22 +100,13 @@ instances:
 
 /// Waits until so many instances are placed; first until as many have been planned, because to
 /// count them all takes the cluster's time.
-async fn placed(
-    cluster: &Cluster,
-    leader: usize,
-    hearts: &[u64],
-    wanted: u64,
-    started: Instant,
-) -> Fallible<Duration> {
+async fn placed(cluster: &Cluster, leader: usize, hearts: &[u64], wanted: u64, started: Instant) -> Fallible<Duration> {
     for _ in 0..TRIES {
         if planned(cluster, leader).await? >= wanted {
             let mut sum = 0;
             for heart in hearts {
                 let path = format!("/v1/nodes/{heart}");
-                let view = cluster
-                    .admin_request(leader, Method::GET, &path)
-                    .send()
-                    .await?;
+                let view = cluster.admin_request(leader, Method::GET, &path).send().await?;
                 let view: Value = view.error_for_status()?.json().await?;
                 sum += view["instances"].as_u64().ok_or("no count")?;
             }
@@ -138,13 +120,8 @@ async fn placed(
 }
 
 async fn planned(cluster: &Cluster, leader: usize) -> Fallible<u64> {
-    let metrics = cluster
-        .admin_request(leader, Method::GET, "/metrics")
-        .send()
-        .await?;
+    let metrics = cluster.admin_request(leader, Method::GET, "/metrics").send().await?;
     let text = metrics.error_for_status()?.text().await?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("pm_pacemaker_actions_total "));
+    let line = text.lines().find_map(|line| line.strip_prefix("pm_pacemaker_actions_total "));
     Ok(line.ok_or("no count of actions")?.trim().parse()?)
 }

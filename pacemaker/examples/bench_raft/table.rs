@@ -11,23 +11,14 @@ impl Table {
     }
 
     pub(crate) fn print_header(&self) {
-        let baseline = if self.has_baseline {
-            format!("{:>12} ", "former")
-        } else {
-            String::new()
-        };
-        println!(
-            "{:<28} {:>12} {baseline}{:>12}  ratio to each",
-            "median of rounds", "etcd", "paasmaker"
-        );
+        let baseline = if self.has_baseline { format!("{:>12} ", "former") } else { String::new() };
+        println!("{:<28} {:>12} {baseline}{:>12}  ratio to each", "median of rounds", "etcd", "paasmaker");
     }
 
     /// One line: the values of each system, and for each the rounds' ratios of the last to it.
     pub(crate) fn row(&self, name: &str, systems: &[Vec<f64>]) {
         let Some(ours) = systems.last() else { return };
-        let values = systems
-            .iter()
-            .map(|values| format!("{:>12}", shown(median(values.clone()))));
+        let values = systems.iter().map(|values| format!("{:>12}", shown(median(values.clone()))));
         let ratios = systems[..systems.len() - 1].iter().map(|theirs| {
             let ratios = theirs.iter().zip(ours).map(|(theirs, ours)| ours / theirs);
             format!("{:>6}", shown(median(ratios.collect())))
@@ -40,11 +31,7 @@ impl Table {
 
 /// A value that one of the systems does not have is a dash.
 fn shown(value: f64) -> String {
-    if value.is_nan() {
-        "-".to_owned()
-    } else {
-        format!("{value:.2}")
-    }
+    if value.is_nan() { "-".to_owned() } else { format!("{value:.2}") }
 }
 
 fn median(mut values: Vec<f64>) -> f64 {

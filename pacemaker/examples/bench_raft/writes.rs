@@ -60,12 +60,7 @@ async fn measure(cluster: &Arc<Cluster>, clients: usize, time: Duration) -> Fall
 }
 
 /// Prints what it found for each number of clients.
-pub(crate) async fn compare(
-    clusters: &[Arc<Cluster>],
-    rounds: u64,
-    time: Duration,
-    table: &Table,
-) -> Fallible<()> {
+pub(crate) async fn compare(clusters: &[Arc<Cluster>], rounds: u64, time: Duration, table: &Table) -> Fallible<()> {
     let filter = std::env::var("CLIENTS").map(|text| text.parse::<usize>());
     let filter = filter.ok().transpose()?;
     let is_selected = |clients: &usize| filter.is_none_or(|filter| filter == *clients);
@@ -82,10 +77,7 @@ pub(crate) async fn compare(
             }
         }
     }
-    for clients in CLIENTS
-        .into_iter()
-        .filter(|clients| rounds > 0 && is_selected(clients))
-    {
+    for clients in CLIENTS.into_iter().filter(|clients| rounds > 0 && is_selected(clients)) {
         let row = |name: &str, of: &dyn Fn(&Measurement) -> f64| {
             let values = (0..clusters.len())
                 .map(|system| found[&(clients, system)].iter().map(of).collect())

@@ -73,10 +73,7 @@ impl StateCopy {
         let index = Generation(first_id.index());
         image.replica.now = image.replica.now.max(now);
         image.replica.state.supersede(index, elapsed);
-        let context = ApplyContext {
-            now: image.replica.now,
-            index,
-        };
+        let context = ApplyContext { now: image.replica.now, index };
         let added = image.replica.state.add_restored_node(description, context);
         let Outcome::Node(node) = added.map_err(io::Error::other)? else {
             return Err(io::Error::other("the machine did not become a node"));
@@ -88,28 +85,15 @@ impl StateCopy {
             address: description.api.trim_start_matches("https://").to_owned(),
             incarnation: identity.incarnation.clone(),
         };
-        let membership = Membership::new(
-            vec![BTreeSet::from([node.0])],
-            BTreeMap::from([(node.0, member_node)]),
-        );
-        let lost = image
-            .meta
-            .last_membership
-            .nodes()
-            .map(|(member, _)| *member);
+        let membership = Membership::new(vec![BTreeSet::from([node.0])], BTreeMap::from([(node.0, member_node)]));
+        let lost = image.meta.last_membership.nodes().map(|(member, _)| *member);
         image.former.extend(lost);
         image.meta = SnapshotMeta {
             last_log_id: Some(first_id),
-            last_membership: StoredMembership::new(
-                Some(first_id),
-                membership.map_err(io::Error::other)?,
-            ),
+            last_membership: StoredMembership::new(Some(first_id), membership.map_err(io::Error::other)?),
         };
 
-        let (files, bytes) = (
-            SnapshotFiles::open(directory.join(SNAPSHOT_DIRECTORY))?,
-            image.encode()?,
-        );
+        let (files, bytes) = (SnapshotFiles::open(directory.join(SNAPSHOT_DIRECTORY))?, image.encode()?);
         // Written twice, because there is no log that could bring an older snapshot up to date.
         for name in [index.0 - 1, index.0] {
             files.write(Generation(name), &bytes)?;

@@ -22,12 +22,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     /// The time at `instant`, given the time on the wall clock and the newest time in the log, `floor`.
-    pub(crate) fn read(
-        &mut self,
-        instant: Instant,
-        wall: Timestamp,
-        floor: Timestamp,
-    ) -> Timestamp {
+    pub(crate) fn read(&mut self, instant: Instant, wall: Timestamp, floor: Timestamp) -> Timestamp {
         let reported = wall.max(floor);
         let projected = self.anchor.map(|(since, time)| {
             let elapsed = instant.saturating_duration_since(since).as_millis();
@@ -91,15 +86,8 @@ mod tests {
         let start = Instant::now();
         let floor = Timestamp(1_000);
 
-        let last = (0..=10_000)
-            .map(|step| {
-                clock.read(
-                    start + Duration::from_micros(100 * step),
-                    Timestamp(0),
-                    floor,
-                )
-            })
-            .last();
+        let last =
+            (0..=10_000).map(|step| clock.read(start + Duration::from_micros(100 * step), Timestamp(0), floor)).last();
 
         assert_eq!(last, Some(Timestamp(1_900)));
     }

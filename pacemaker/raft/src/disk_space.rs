@@ -36,11 +36,7 @@ pub(super) struct DiskSpace {
 impl DiskSpace {
     /// Checks the disk that holds `directory`. `log` is how many bytes the log has reserved there.
     pub(super) fn new(directory: PathBuf, log: Arc<AtomicU64>) -> Self {
-        Self {
-            directory,
-            log,
-            cached: Arc::default(),
-        }
+        Self { directory, log, cached: Arc::default() }
     }
 
     /// True if there is room for this command.
@@ -123,9 +119,7 @@ fn is_essential(command: &Command) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use pacemaker_core::command::{
-        AskApproval, DecideApproval, DrainNode, UndrainNode, UseApproval,
-    };
+    use pacemaker_core::command::{AskApproval, DecideApproval, DrainNode, UndrainNode, UseApproval};
     use pacemaker_core::records::protection::ApprovalRequest;
     use pacemaker_core::records::users::Scope;
     use serde_json::json;
@@ -136,11 +130,7 @@ mod tests {
     fn commands_that_free_disk_space_are_accepted_while_the_log_has_room() {
         let log = Arc::new(AtomicU64::new(0));
         let full = Some((Instant::now() + Duration::from_secs(3600), 0));
-        let space = DiskSpace {
-            directory: PathBuf::new(),
-            log: Arc::clone(&log),
-            cached: Arc::new(Mutex::new(full)),
-        };
+        let space = DiskSpace { directory: PathBuf::new(), log: Arc::clone(&log), cached: Arc::new(Mutex::new(full)) };
         let node = common::id::NodeId(1);
         let essential = Command::DrainNode(DrainNode { node });
         let new = Command::UndrainNode(UndrainNode { node });

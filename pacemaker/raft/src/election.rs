@@ -52,8 +52,7 @@ impl Proposer {
         let mut changes = self.leadership.clone();
         loop {
             let server = changes.borrow_and_update().clone();
-            let is_alone =
-                server.state.is_leader() && server.membership_config.nodes().count() == 1;
+            let is_alone = server.state.is_leader() && server.membership_config.nodes().count() == 1;
             self.raft.runtime_config().tick(!is_alone);
             if changes.changed().await.is_err() {
                 // `failed` reports the end of Raft.
@@ -63,18 +62,11 @@ impl Proposer {
     }
 
     /// Keeps links to the members of the group, and stands for election if the leader's process has ended.
-    pub async fn watch_peers(
-        self,
-        mut noticed: mpsc::UnboundedReceiver<Event>,
-        stop: CancellationToken,
-    ) {
+    pub async fn watch_peers(self, mut noticed: mpsc::UnboundedReceiver<Event>, stop: CancellationToken) {
         let mut removed = self.removed();
         loop {
             let group = self.group();
-            let addresses = group
-                .members
-                .iter()
-                .map(|member| (member.number, member.peer_address()));
+            let addresses = group.members.iter().map(|member| (member.number, member.peer_address()));
             self.peers.set_members(&addresses.collect());
             if removed.borrow_and_update().contains(&self.local_id()) {
                 self.stop_campaigning();
@@ -97,9 +89,7 @@ impl Proposer {
     /// Stops standing for election, because this pacemaker was removed from the group.
     fn stop_campaigning(&self) {
         if !self.is_removed() {
-            tracing::error!(
-                "this pacemaker was removed from the cluster, and has stopped taking part in it"
-            );
+            tracing::error!("this pacemaker was removed from the cluster, and has stopped taking part in it");
         }
         self.removed.send_replace(true);
         self.raft.runtime_config().elect(false);
@@ -140,10 +130,7 @@ impl Proposer {
             return;
         }
         let is_last = self.defers_candidacy.load(Ordering::Relaxed);
-        let rank = voters
-            .iter()
-            .filter(|voter| is_last || **voter < local_id)
-            .count();
+        let rank = voters.iter().filter(|voter| is_last || **voter < local_id).count();
         let mut at = started + DETECTION_TIME + STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
         for _ in 0..ROUNDS {
             loop {
@@ -223,15 +210,8 @@ impl Proposer {
         }
         host::delay(STEP_DOWN_DELAY).await;
         let ballot = Ballot {
-            vote: StoredVote {
-                term: before.term + 1,
-                node: successor,
-                committed: false,
-            },
-            last: Some(StoredLogId {
-                term: before.term,
-                index: self.group().last,
-            }),
+            vote: StoredVote { term: before.term + 1, node: successor, committed: false },
+            last: Some(StoredLogId { term: before.term, index: self.group().last }),
             is_transfer: true,
         };
         let answer = self.vote(ballot).await;

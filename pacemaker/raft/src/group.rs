@@ -37,9 +37,7 @@ impl Group {
                 Some(Duration::ZERO)
             } else {
                 let last_contact = metrics.heartbeat.as_ref();
-                last_contact.and_then(|last_contact| {
-                    last_contact.get(number)?.as_ref().map(|at| at.elapsed())
-                })
+                last_contact.and_then(|last_contact| last_contact.get(number)?.as_ref().map(|at| at.elapsed()))
             },
         });
         Self {
@@ -78,18 +76,12 @@ impl Proposer {
         let seen = seen.normalized();
         // Only the metrics that change all the time show how far a learner has come.
         let has_learners = seen.members.iter().any(|member| !member.is_voter);
-        self.until(
-            |metrics| Group::from_metrics(metrics).normalized() != seen,
-            has_learners,
-        )
-        .await;
+        self.until(|metrics| Group::from_metrics(metrics).normalized() != seen, has_learners).await;
     }
 
     /// Adds a pacemaker that follows the log without a vote.
     pub async fn add_learner(&self, number: u64, address: PeerAddress) -> Result<(), ProposeError> {
-        let added = self
-            .raft
-            .add_learner(number, MemberNode::from(address), false);
+        let added = self.raft.add_learner(number, MemberNode::from(address), false);
         changed(added.await)
     }
 
@@ -100,26 +92,18 @@ impl Proposer {
 
     /// Completes a change that a former leader left half done.
     pub async fn finish_change(&self) -> Result<(), ProposeError> {
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::new()))
-            .await
+        self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
     /// Records the new addresses of members.
-    pub async fn move_members(
-        &self,
-        addresses: BTreeMap<u64, PeerAddress>,
-    ) -> Result<(), ProposeError> {
+    pub async fn move_members(&self, addresses: BTreeMap<u64, PeerAddress>) -> Result<(), ProposeError> {
         let nodes = addresses.into_iter();
         let nodes = nodes.map(|(number, address)| (number, MemberNode::from(address)));
         self.change(ChangeMembers::SetNodes(nodes.collect())).await
     }
 
     /// Removes a member, and gives `replacements` a vote in the same change.
-    pub async fn remove_member(
-        &self,
-        number: u64,
-        replacements: BTreeSet<u64>,
-    ) -> Result<(), ProposeError> {
+    pub async fn remove_member(&self, number: u64, replacements: BTreeSet<u64>) -> Result<(), ProposeError> {
         let group = self.group();
         if group.member(number).is_some_and(|member| member.is_voter) {
             let mut voters = group.voters();
@@ -145,9 +129,7 @@ impl Group {
         for member in &mut normalized.members {
             let is_caught_up = |matched: u64| self.last.saturating_sub(matched) < CAUGHT_UP_ENTRIES;
             // Only whether it has caught up matters.
-            member.matched = member
-                .matched
-                .map(|matched| u64::from(is_caught_up(matched)));
+            member.matched = member.matched.map(|matched| u64::from(is_caught_up(matched)));
             member.heard = None;
         }
         normalized
@@ -157,14 +139,12 @@ impl Group {
 /// A learner that lacks fewer entries than this will have them within a few heartbeats.
 pub const CAUGHT_UP_ENTRIES: u64 = 200;
 
-fn changed<T>(
-    result: Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>,
-) -> Result<(), ProposeError> {
+fn changed<T>(result: Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>) -> Result<(), ProposeError> {
     match result {
         Ok(_) => Ok(()),
-        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Err(forward
-            .leader_id
-            .map_or(ProposeError::NoLeader, ProposeError::OtherLeader)),
+        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
+            Err(forward.leader_id.map_or(ProposeError::NoLeader, ProposeError::OtherLeader))
+        }
         Err(RaftError::APIError(error)) => Err(ProposeError::Membership(error.to_string())),
         Err(RaftError::Fatal(error)) => Err(ProposeError::Failed(error.into())),
     }

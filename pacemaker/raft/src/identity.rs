@@ -78,12 +78,7 @@ pub enum IdentityError {
 
 impl Identity {
     /// Reads the identity, or creates one without writing it yet. Blocks.
-    pub fn load(
-        directory: &Path,
-        member: u64,
-        node_key: &str,
-        has_log: bool,
-    ) -> Result<Self, IdentityError> {
+    pub fn load(directory: &Path, member: u64, node_key: &str, has_log: bool) -> Result<Self, IdentityError> {
         let path = directory.join(FILE);
         let text = match fs::read(&path) {
             Ok(text) => text,
@@ -97,18 +92,12 @@ impl Identity {
             }
             Err(source) => return Err(IdentityError::Io { path, source }),
         };
-        let damaged = |source| IdentityError::Damaged {
-            path: path.clone(),
-            source,
-        };
+        let damaged = |source| IdentityError::Damaged { path: path.clone(), source };
         let value: serde_json::Value = serde_json::from_slice(&text).map_err(damaged)?;
         if let Some(found) = value.get("format").and_then(serde_json::Value::as_u64)
             && found != u64::from(FORMAT_VERSION)
         {
-            return Err(IdentityError::Format {
-                path: directory.to_owned(),
-                found,
-            });
+            return Err(IdentityError::Format { path: directory.to_owned(), found });
         }
         let mut identity: Self = serde_json::from_value(value).map_err(damaged)?;
         if identity.member != member {
@@ -137,10 +126,7 @@ impl Identity {
             }
             host::write_private(&directory.join(FILE), &text)
         };
-        write().map_err(|source| IdentityError::Io {
-            path: directory.to_owned(),
-            source,
-        })
+        write().map_err(|source| IdentityError::Io { path: directory.to_owned(), source })
     }
 }
 

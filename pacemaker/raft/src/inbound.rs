@@ -12,9 +12,7 @@ use pacemaker_core::command::Command;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::peer::{
-    Append, Ballot, PeerResponse, ResponseSender, SnapshotChunk, StoredVote, Transfer,
-};
+use crate::peer::{Append, Ballot, PeerResponse, ResponseSender, SnapshotChunk, StoredVote, Transfer};
 use crate::snapshot_files::Image;
 use crate::types::{TypeConfig, Vote};
 use crate::{LocalOutcome, ProposeError, Proposer, wire};
@@ -77,10 +75,7 @@ impl Proposer {
             Ok(Err(error)) => return PeerResponse::Refused(error.to_string()),
             Err(error) => return PeerResponse::Unknown(error.to_string()),
         };
-        let snapshot = Snapshot {
-            meta,
-            snapshot: received.bytes,
-        };
+        let snapshot = Snapshot { meta, snapshot: received.bytes };
         let vote: Vote = received.vote.into();
         match self.raft.install_full_snapshot(vote, snapshot).await {
             Ok(response) => PeerResponse::Snapshot((&response.vote).into()),
@@ -94,11 +89,7 @@ impl Proposer {
             Ok(linearizer) => PeerResponse::ReadIndex(linearizer.read_log_id().index()),
             Err(error) => {
                 tracing::debug!(%error, "could not confirm a read");
-                PeerResponse::NotLeader(
-                    self.status()
-                        .leader
-                        .filter(|leader| *leader != self.local_id()),
-                )
+                PeerResponse::NotLeader(self.status().leader.filter(|leader| *leader != self.local_id()))
             }
         }
     }
@@ -110,9 +101,9 @@ impl Proposer {
         match self.write_locally(&command, None).await {
             Ok(LocalOutcome::Done { index, outcome }) => PeerResponse::Proposed { index, outcome },
             Ok(LocalOutcome::NotLeader(leader)) => PeerResponse::NotLeader(leader),
-            Ok(LocalOutcome::Unknown) => PeerResponse::Unknown(
-                "the leader changed while the command was in progress".to_owned(),
-            ),
+            Ok(LocalOutcome::Unknown) => {
+                PeerResponse::Unknown("the leader changed while the command was in progress".to_owned())
+            }
             Err(ProposeError::DiskFull) => PeerResponse::DiskFull,
             Err(error) => PeerResponse::Unknown(error.to_string()),
         }
@@ -133,11 +124,7 @@ pub struct AppendStream {
 impl AppendStream {
     /// Creates it without a stream.
     pub fn new(proposer: Proposer, answers: ResponseSender) -> Self {
-        Self {
-            proposer,
-            answers,
-            current: None,
-        }
+        Self { proposer, answers, current: None }
     }
 
     /// Takes the next append. Its answer is sent once it is on disk.
@@ -167,11 +154,7 @@ impl AppendStream {
 }
 
 /// Feeds one stream to openraft and sends its answers, until it ends.
-async fn run(
-    proposer: Proposer,
-    receiver: mpsc::Receiver<NumberedAppend>,
-    answers: ResponseSender,
-) {
+async fn run(proposer: Proposer, receiver: mpsc::Receiver<NumberedAppend>, answers: ResponseSender) {
     let numbers = Arc::new(Mutex::new(VecDeque::new()));
     let submitted = Arc::clone(&numbers);
     let requests = futures_util::stream::unfold(receiver, move |mut receiver| {
@@ -219,24 +202,15 @@ impl SnapshotReceiver {
         let received = self.bytes.len() as u64;
         let end = chunk.offset.saturating_add(chunk.bytes.0.len() as u64);
         if chunk.transfer != self.transfer || chunk.offset != received || end > chunk.total {
-            return Err(format!(
-                "a part begins at byte {}, but {received} bytes have arrived",
-                chunk.offset
-            ));
+            return Err(format!("a part begins at byte {}, but {received} bytes have arrived", chunk.offset));
         }
         if chunk.total > SNAPSHOT_MAX_BYTES {
-            return Err(format!(
-                "a snapshot of {} bytes is too large: the limit is {SNAPSHOT_MAX_BYTES}",
-                chunk.total
-            ));
+            return Err(format!("a snapshot of {} bytes is too large: the limit is {SNAPSHOT_MAX_BYTES}", chunk.total));
         }
         self.bytes.extend_from_slice(&chunk.bytes.0);
         if end < chunk.total {
             return Ok(None);
         }
-        Ok(Some(ReceivedSnapshot {
-            vote: chunk.vote,
-            bytes: std::mem::take(&mut self.bytes).freeze(),
-        }))
+        Ok(Some(ReceivedSnapshot { vote: chunk.vote, bytes: std::mem::take(&mut self.bytes).freeze() }))
     }
 }

@@ -29,8 +29,5 @@ pub(super) fn follow(raft: &Raft) -> Leadership {
 }
 
 fn without_contact(metrics: &RaftServerMetrics<TypeConfig>) -> RaftServerMetrics<TypeConfig> {
-    RaftServerMetrics {
-        last_leader_contact: None,
-        ..metrics.clone()
-    }
+    RaftServerMetrics { last_leader_contact: None, ..metrics.clone() }
 }

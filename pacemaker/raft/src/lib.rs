@@ -140,9 +140,7 @@ pub async fn start(
             .map_err(|error| OpenError::Start(error.into()))??
     };
     let removed_ids = machine.removed();
-    let config = config()
-        .validate()
-        .map_err(|error| OpenError::Start(error.into()))?;
+    let config = config().validate().map_err(|error| OpenError::Start(error.into()))?;
     let member = peers.credentials().member;
     let disk_space = DiskSpace::new(directory.to_owned(), log.reserved_bytes());
     let raft = Raft::new(member, Arc::new(config), network, log, machine)
@@ -151,10 +149,7 @@ pub async fn start(
     let known = raft.metrics().borrow_watched().membership_config.clone();
     if known.voter_ids().eq([member]) {
         // A lone voter has no other leader whose silence it would have to wait for.
-        raft.trigger()
-            .elect(false)
-            .await
-            .map_err(|error| OpenError::Start(error.into()))?;
+        raft.trigger().elect(false).await.map_err(|error| OpenError::Start(error.into()))?;
     } else if let Some(address) = founder {
         initialize(&raft, member, address).await?;
     }
@@ -195,26 +190,16 @@ pub fn has_log(directory: &Path) -> bool {
     directory.join(LOG_DIRECTORY).exists() || directory.join(LOG_OF_FORMAT_1).exists()
 }
 
-fn open(
-    directory: &Path,
-    replica: Arc<Replica>,
-    metrics: &LogMetrics,
-) -> Result<(LogStore, StateMachine), OpenError> {
+fn open(directory: &Path, replica: Arc<Replica>, metrics: &LogMetrics) -> Result<(LogStore, StateMachine), OpenError> {
     let log = open_log(directory, metrics).map_err(|error| OpenError::Log(error.into()))?;
     let path = directory.join(SNAPSHOT_DIRECTORY);
-    let snapshots = |source| OpenError::Snapshots {
-        path: path.clone(),
-        source,
-    };
+    let snapshots = |source| OpenError::Snapshots { path: path.clone(), source };
     let files = SnapshotFiles::open(path.clone()).map_err(snapshots)?;
     let machine = StateMachine::open(files, replica).map_err(snapshots)?;
     if let Some(purged) = log.purged()
         && machine.applied() < Some(purged)
     {
-        return Err(OpenError::SnapshotMissing {
-            path,
-            purged: purged.index(),
-        });
+        return Err(OpenError::SnapshotMissing { path, purged: purged.index() });
     }
     Ok((log, machine))
 }
@@ -223,10 +208,7 @@ fn open_log(directory: &Path, metrics: &LogMetrics) -> Result<LogStore, log_stor
     let path = directory.join(LOG_DIRECTORY);
     let old = directory.join(LOG_OF_FORMAT_1);
     if !path.exists() && old.exists() {
-        return Err(log_store::OpenError::Format {
-            path: old,
-            found: "1".to_owned(),
-        });
+        return Err(log_store::OpenError::Format { path: old, found: "1".to_owned() });
     }
     LogStore::open(&path, metrics)
 }

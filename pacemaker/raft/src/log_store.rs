@@ -63,10 +63,7 @@ const QUEUE_LENGTH: usize = 4096;
 const TAIL_MAX_BYTES: usize = 64 * 1024 * 1024;
 /// The lengths of the journal's segments. The first has room for several thousand entries, the others for as many as
 /// there are between two snapshots.
-const LENGTHS: Lengths = Lengths {
-    first: 1024 * 1024,
-    others: 8 * 1024 * 1024,
-};
+const LENGTHS: Lengths = Lengths { first: 1024 * 1024, others: 8 * 1024 * 1024 };
 /// The most bytes of entries to send to a peer at once, unless a single entry is longer. This is far below the limit
 /// for a frame between pacemakers.
 const APPEND_MAX_BYTES: usize = 4 * 1024 * 1024;
@@ -90,19 +87,12 @@ impl LogStore {
     }
 
     /// Like [`Self::open`], with segments of these lengths.
-    pub(crate) fn open_with(
-        path: &Path,
-        lengths: Lengths,
-        metrics: &LogMetrics,
-    ) -> Result<Self, OpenError> {
+    pub(crate) fn open_with(path: &Path, lengths: Lengths, metrics: &LogMetrics) -> Result<Self, OpenError> {
         let (store, writer) = Self::from_opened(replay::open(path, lengths)?, metrics);
         std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || writer.run())
-            .map_err(|source| OpenError::Io {
-                path: path.to_owned(),
-                source,
-            })?;
+            .map_err(|source| OpenError::Io { path: path.to_owned(), source })?;
         Ok(store)
     }
 
@@ -119,11 +109,7 @@ impl LogStore {
     }
 
     fn from_opened(opened: OpenedLog, metrics: &LogMetrics) -> (Self, Writer) {
-        let OpenedLog {
-            disk,
-            tail,
-            journal,
-        } = opened;
+        let OpenedLog { disk, tail, journal } = opened;
         let tail = Arc::new(Mutex::new(tail));
         let (queue, receiver) = mpsc::channel(QUEUE_LENGTH);
         let appender = Appender::new(journal, Arc::clone(&tail), metrics.flush_seconds.clone());
@@ -166,16 +152,11 @@ impl LogStore {
     }
 
     fn tail(&self) -> MutexGuard<'_, Tail> {
-        self.tail
-            .lock()
-            .expect("nothing panics while holding this lock")
+        self.tail.lock().expect("nothing panics while holding this lock")
     }
 
     async fn send(&self, write: Write) -> io::Result<()> {
-        self.queue
-            .send(write)
-            .await
-            .map_err(|_| io::Error::other("the thread that writes the log has ended"))
+        self.queue.send(write).await.map_err(|_| io::Error::other("the thread that writes the log has ended"))
     }
 }
 
@@ -197,9 +178,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let (on_disk, mut entries) = self.tail().read(start, end);
         if let Some(evicted) = on_disk {
             let disk = Arc::clone(&self.disk);
-            let mut older = spawn_blocking(move || disk.read(evicted))
-                .await
-                .map_err(io::Error::other)??;
+            let mut older = spawn_blocking(move || disk.read(evicted)).await.map_err(io::Error::other)??;
             older.append(&mut entries);
             entries = older;
         }
@@ -207,11 +186,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let end = if end - start > 1 {
-            self.end_of_append(start, end)
-        } else {
-            end
-        };
+        let end = if end - start > 1 { self.end_of_append(start, end) } else { end };
         self.try_get_log_entries(start..end).await
     }
 
@@ -225,10 +200,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let tail = self.tail();
-        Ok(LogState {
-            last_purged_log_id: tail.purged,
-            last_log_id: tail.last(),
-        })
+        Ok(LogState { last_purged_log_id: tail.purged, last_log_id: tail.last() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -239,9 +211,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let record = types::encode(&StoredVote::from(vote))?;
         let (done, durable) = oneshot::channel();
         self.send(Write::Vote { record, done }).await?;
-        durable
-            .await
-            .map_err(|_| io::Error::other("the thread that writes the log has ended"))??;
+        durable.await.map_err(|_| io::Error::other("the thread that writes the log has ended"))??;
         self.tail().vote = Some(*vote);
         Ok(())
     }
@@ -267,12 +237,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             encoded.push((types::encode_entry(&entry)?, entry));
         }
         let (write, records) = self.tail().append(encoded);
-        self.send(Write::Append {
-            write,
-            records,
-            done,
-        })
-        .await
+        self.send(Write::Append { write, records, done }).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
@@ -292,10 +257,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, to: LogId) -> io::Result<()> {
         let record = types::encode(&StoredLogId::from(to))?;
         self.tail().purge(to);
-        self.send(Write::Purge {
-            to: to.index(),
-            record,
-        })
-        .await
+        self.send(Write::Purge { to: to.index(), record }).await
     }
 }

@@ -28,11 +28,7 @@ impl Default for LogMetrics {
     fn default() -> Self {
         // From 50 µs, about the fastest flush of a disk, to 1.6 s, longer than any request waits.
         let seconds = || Histogram::new(exponential_buckets(0.000_05, 2.0, 16));
-        Self {
-            flush_seconds: seconds(),
-            proposal_seconds: seconds(),
-            proposals: Family::default(),
-        }
+        Self { flush_seconds: seconds(), proposal_seconds: seconds(), proposals: Family::default() }
     }
 }
 

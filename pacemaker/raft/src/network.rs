@@ -10,13 +10,10 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use openraft::alias::{SnapshotOf, VoteOf};
-use openraft::errors::{
-    NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
-};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
@@ -38,8 +35,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// The most parts of a snapshot in progress.
 const CHUNKS_IN_FLIGHT: usize = 16;
 /// The pauses before openraft tries an unreachable peer again.
-const PEER_BACKOFF: host::Backoff =
-    host::Backoff::new(Duration::from_millis(25), Duration::from_millis(200));
+const PEER_BACKOFF: host::Backoff = host::Backoff::new(Duration::from_millis(25), Duration::from_millis(200));
 /// The pause after a stream could not begin. openraft pauses between requests, not between streams, and would try
 /// thousands of times a second. This is short compared to an election.
 const STREAM_DELAY: Duration = Duration::from_millis(50);
@@ -91,21 +87,13 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    fn failed(
-        &self,
-        error: &CallError,
-        action: RPCTypes,
-        timeout: Duration,
-    ) -> RPCError<TypeConfig> {
+    fn failed(&self, error: &CallError, action: RPCTypes, timeout: Duration) -> RPCError<TypeConfig> {
         match error {
             CallError::NotSent { .. } => RPCError::Unreachable(Unreachable::new(error)),
             CallError::Lost(_) => RPCError::Network(NetworkError::new(error)),
-            CallError::TimedOut(_) => RPCError::Timeout(Timeout {
-                action,
-                id: self.local_id,
-                target: self.target,
-                timeout,
-            }),
+            CallError::TimedOut(_) => {
+                RPCError::Timeout(Timeout { action, id: self.local_id, target: self.target, timeout })
+            }
         }
     }
 
@@ -116,10 +104,7 @@ impl Peer {
         action: RPCTypes,
     ) -> Result<PeerResponse, RPCError<TypeConfig>> {
         let timeout = option.soft_ttl();
-        self.quick
-            .call(request, timeout)
-            .await
-            .map_err(|error| self.failed(&error, action, timeout))
+        self.quick.call(request, timeout).await.map_err(|error| self.failed(&error, action, timeout))
     }
 
     async fn request_vote(
@@ -137,12 +122,8 @@ impl Peer {
         bytes: SnapshotBytes,
     ) -> Result<VoteOf<TypeConfig>, RPCError<TypeConfig>> {
         let deadline = tokio::time::Instant::now() + CHUNK_TIMEOUT;
-        let failed =
-            |error: CallError| self.failed(&error, RPCTypes::InstallSnapshot, CHUNK_TIMEOUT);
-        self.appends
-            .wait_connected(deadline)
-            .await
-            .map_err(failed)?;
+        let failed = |error: CallError| self.failed(&error, RPCTypes::InstallSnapshot, CHUNK_TIMEOUT);
+        self.appends.wait_connected(deadline).await.map_err(failed)?;
         let total = bytes.len();
         let transfer = self.appends.stream_number();
         let mut sent = futures_util::stream::iter((0..total).step_by(CHUNK_BYTES))
@@ -155,17 +136,11 @@ impl Peer {
                     total: total as u64,
                     bytes: wire::blob(bytes.slice(offset..end)),
                 });
-                let timeout = if end == total {
-                    INSTALL_TIMEOUT
-                } else {
-                    CHUNK_TIMEOUT
-                };
+                let timeout = if end == total { INSTALL_TIMEOUT } else { CHUNK_TIMEOUT };
                 let pending = self.appends.start_call(&chunk);
                 async move {
                     let target = self.target;
-                    tokio::time::timeout(timeout, pending?)
-                        .await
-                        .unwrap_or(Err(CallError::TimedOut(target)))
+                    tokio::time::timeout(timeout, pending?).await.unwrap_or(Err(CallError::TimedOut(target)))
                 }
             })
             .buffered(CHUNKS_IN_FLIGHT);
@@ -194,11 +169,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<RaftAppendResult, RPCError<TypeConfig>> {
-        let append = wire::append(0, &request)
-            .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
-        let answer = self
-            .call(&Request::Append(append), &option, RPCTypes::AppendEntries)
-            .await?;
+        let append = wire::append(0, &request).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
+        let answer = self.call(&Request::Append(append), &option, RPCTypes::AppendEntries).await?;
         wire::append_result(answer).map_err(|answer| unexpected(&answer))
     }
 
@@ -220,8 +192,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             (this.appends.stream_number(), APPEND_TIMEOUT, PIPELINE_DEPTH)
         };
         async move {
-            let failed =
-                move |error: CallError| this.failed(&error, RPCTypes::AppendEntries, timeout);
+            let failed = move |error: CallError| this.failed(&error, RPCTypes::AppendEntries, timeout);
             let deadline = tokio::time::Instant::now() + option.soft_ttl();
             if let Err(error) = this.appends.wait_connected(deadline).await {
                 if !this.is_heartbeat {
@@ -232,10 +203,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let answers = input
                 .map(move |request| {
                     let pending = wire::append(stream, &request)
-                        .map_err(|error| CallError::NotSent {
-                            target: this.target,
-                            reason: error.to_string().into(),
-                        })
+                        .map_err(|error| CallError::NotSent { target: this.target, reason: error.to_string().into() })
                         .and_then(|append| this.appends.start_call(&Request::Append(append)));
                     async move {
                         let answer = tokio::time::timeout(timeout, pending?).await;
@@ -243,10 +211,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                     }
                 })
                 .buffered(pipeline)
-                .map(move |answer| {
-                    wire::append_result(answer.map_err(failed)?)
-                        .map_err(|answer| unexpected(&answer))
-                });
+                .map(move |answer| wire::append_result(answer.map_err(failed)?).map_err(|answer| unexpected(&answer)));
             // What was sent after an answer other than a success is meaningless.
             let answers = answers.scan(false, |has_ended, answer| {
                 let item = (!*has_ended).then_some(answer);
@@ -296,10 +261,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = Request::TransferLeader(wire::transfer(&request));
-        match self
-            .call(&request, &option, RPCTypes::TransferLeader)
-            .await?
-        {
+        match self.call(&request, &option, RPCTypes::TransferLeader).await? {
             PeerResponse::Done => Ok(Ok(())),
             answer => Err(unexpected(&answer)),
         }
@@ -307,8 +269,6 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
     fn backoff(&self) -> Option<Backoff> {
         let mut backoff = PEER_BACKOFF;
-        Some(Backoff::new(std::iter::repeat_with(move || {
-            backoff.next_wait()
-        })))
+        Some(Backoff::new(std::iter::repeat_with(move || backoff.next_wait())))
     }
 }

@@ -44,9 +44,7 @@ pub enum ProposeError {
     #[error("pacemaker {0} leads the cluster")]
     OtherLeader(u64),
     /// The leader changed, or could not be reached, while the command was in progress.
-    #[error(
-        "the leader changed while the command was in progress, so it may or may not have taken effect"
-    )]
+    #[error("the leader changed while the command was in progress, so it may or may not have taken effect")]
     OutcomeUnknown,
     /// The disk with the leader's log is full; nothing was changed.
     #[error("the disk of the pacemaker that leads is full")]
@@ -112,10 +110,7 @@ impl Proposer {
     ///
     /// A rejection is an answer, not an error. After [`ProposeError::Failed`], the command may or may not have taken
     /// effect.
-    pub async fn propose(
-        &self,
-        command: Command,
-    ) -> Result<Result<Outcome, Rejection>, ProposeError> {
+    pub async fn propose(&self, command: Command) -> Result<Result<Outcome, Rejection>, ProposeError> {
         let started = Instant::now();
         let _in_flight = self.in_flight.token();
         let answer = match self.admit(command).await {
@@ -147,24 +142,16 @@ impl Proposer {
     }
 
     fn count(&self, started: Instant, answer: &Result<Result<Outcome, Rejection>, ProposeError>) {
-        self.metrics
-            .proposal_seconds
-            .observe(started.elapsed().as_secs_f64());
+        self.metrics.proposal_seconds.observe(started.elapsed().as_secs_f64());
         let result = match answer {
             Ok(Ok(_)) => "accepted",
             Ok(Err(_)) => "rejected",
             Err(_) => "failed",
         };
-        self.metrics
-            .proposals
-            .get_or_create(&ResultLabel { result })
-            .inc();
+        self.metrics.proposals.get_or_create(&ResultLabel { result }).inc();
     }
 
-    async fn write(
-        &self,
-        command: Arc<Command>,
-    ) -> Result<Result<Outcome, Rejection>, ProposeError> {
+    async fn write(&self, command: Arc<Command>) -> Result<Result<Outcome, Rejection>, ProposeError> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             let leader = match self.write_locally(&command, None).await {
@@ -207,11 +194,7 @@ impl Proposer {
     async fn await_takeover(&self, full_leader: u64) -> Result<(), ProposeError> {
         let has_others = self.group().voters().len() > 1;
         let takeover = tokio::time::timeout(TAKEOVER_TIMEOUT, self.until_replaced(full_leader));
-        if has_others && takeover.await.is_ok() {
-            Ok(())
-        } else {
-            Err(ProposeError::DiskFull)
-        }
+        if has_others && takeover.await.is_ok() { Ok(()) } else { Err(ProposeError::DiskFull) }
     }
 
     /// Gives a command to this pacemaker's Raft, which accepts it only while it leads, and only in `term` if one is
@@ -230,42 +213,27 @@ impl Proposer {
         if let Some(term) = term {
             write = write.with_leader(term);
         }
-        write
-            .await
-            .map_err(|error| ProposeError::Failed(error.into()))?;
+        write.await.map_err(|error| ProposeError::Failed(error.into()))?;
         let Ok(result) = answer.await else {
             return Err(ProposeError::Failed(Fatal::<TypeConfig>::Stopped.into()));
         };
         match result {
             Ok(response) => Ok(LocalOutcome::Done {
                 index: response.log_id.index(),
-                outcome: response
-                    .data
-                    .0
-                    .expect("the answer to a command has an outcome"),
+                outcome: response.data.0.expect("the answer to a command has an outcome"),
             }),
-            Err(ClientWriteError::ForwardToLeader(forward)) => Ok(LocalOutcome::NotLeader(
-                forward
-                    .leader_id
-                    .filter(|leader| *leader != self.local_id()),
-            )),
+            Err(ClientWriteError::ForwardToLeader(forward)) => {
+                Ok(LocalOutcome::NotLeader(forward.leader_id.filter(|leader| *leader != self.local_id())))
+            }
             Err(ClientWriteError::LogEntryDiscarded(_)) => Ok(LocalOutcome::Unknown),
             Err(error) => Err(ProposeError::Failed(error.into())),
         }
     }
 
     /// Sends a request to a peer over its quick link.
-    pub async fn call(
-        &self,
-        peer: u64,
-        request: &Request,
-        deadline: Instant,
-    ) -> Result<PeerResponse, CallError> {
+    pub async fn call(&self, peer: u64, request: &Request, deadline: Instant) -> Result<PeerResponse, CallError> {
         let Some(link) = self.peers.quick_link(peer) else {
-            return Err(CallError::NotSent {
-                target: peer,
-                reason: "its address is not known".into(),
-            });
+            return Err(CallError::NotSent { target: peer, reason: "its address is not known".into() });
         };
         let timeout = deadline.saturating_duration_since(Instant::now());
         link.call(request, timeout).await
@@ -274,10 +242,7 @@ impl Proposer {
     /// Waits until an entry is applied here. If the deadline passes, the caller continues with an older state.
     async fn wait_applied(&self, index: u64, deadline: Instant) {
         let applied = self.replica.applied_up_to(Generation(index));
-        if tokio::time::timeout_at(deadline.into(), applied)
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout_at(deadline.into(), applied).await.is_err() {
             tracing::debug!(index, "an entry was not applied here in time");
         }
     }
@@ -299,10 +264,7 @@ impl Proposer {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(Some(linearizer.read_log_id().index())),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
-                let Some(leader) = forward
-                    .leader_id
-                    .filter(|leader| *leader != self.local_id())
-                else {
+                let Some(leader) = forward.leader_id.filter(|leader| *leader != self.local_id()) else {
                     return Ok(None);
                 };
                 match self.call(leader, &Request::ReadIndex, deadline).await {
@@ -377,8 +339,7 @@ impl Proposer {
 
     /// Resolves when this pacemaker's leadership may have changed. The caller then reads [`Self::status`].
     pub async fn leadership_changed(&self, seen: Status) {
-        self.until(|metrics| status_of(metrics) != seen, false)
-            .await;
+        self.until(|metrics| status_of(metrics) != seen, false).await;
     }
 
     /// Resolves when `predicate` returns true. It is called when a vote, the leader or the members have changed; with
@@ -386,11 +347,7 @@ impl Proposer {
     ///
     /// Raft publishes its metrics after each of its steps, several times for each log entry. A task that woke for each
     /// of them would slow down writes.
-    pub(super) async fn until(
-        &self,
-        predicate: impl Fn(&RaftMetrics<TypeConfig>) -> bool,
-        on_any_change: bool,
-    ) {
+    pub(super) async fn until(&self, predicate: impl Fn(&RaftMetrics<TypeConfig>) -> bool, on_any_change: bool) {
         let mut server = self.leadership.clone();
         let mut metrics = self.raft.metrics();
         loop {

@@ -79,11 +79,7 @@ impl Proposer {
     /// Prepares a command for the log. Refuses it while some pacemaker would not understand it.
     pub(super) async fn admit(&self, command: Command) -> Result<Arc<Command>, Rejection> {
         let supports_authors = self.replica.read(State::protocol).supports(Feature::Users);
-        let command = if supports_authors {
-            command
-        } else {
-            command.with_author(None)
-        };
+        let command = if supports_authors { command } else { command.with_author(None) };
         if let Some(feature) = command.needs() {
             self.until_active(feature).await?;
         }
@@ -93,38 +89,17 @@ impl Proposer {
     /// Adds a fingerprint, which tells the command from others with the same key. The proposer does this from the
     /// second protocol version on.
     pub(super) fn named(&self, command: Arc<Command>) -> Result<Arc<Command>, Rejection> {
-        let no_fingerprint = matches!(
-            &*command,
-            Command::Once(Once {
-                fingerprint: None,
-                ..
-            })
-        );
-        if !no_fingerprint
-            || !self
-                .replica
-                .read(State::protocol)
-                .supports(Feature::Fingerprints)
-        {
+        let no_fingerprint = matches!(&*command, Command::Once(Once { fingerprint: None, .. }));
+        if !no_fingerprint || !self.replica.read(State::protocol).supports(Feature::Fingerprints) {
             return Ok(command);
         }
-        Arc::unwrap_or_clone(command)
-            .with_fingerprint()
-            .map(Arc::new)
+        Arc::unwrap_or_clone(command).with_fingerprint().map(Arc::new)
     }
 
     async fn until_active(&self, feature: Feature) -> Result<(), Rejection> {
         let mut active = self.replica.protocol();
-        let is_old = |member: &MemberProtocol| {
-            member
-                .protocol
-                .is_some_and(|protocol| !protocol.supports(feature))
-        };
-        let timeout = if self.releases().iter().any(is_old) {
-            Duration::ZERO
-        } else {
-            ADOPTION_TIMEOUT
-        };
+        let is_old = |member: &MemberProtocol| member.protocol.is_some_and(|protocol| !protocol.supports(feature));
+        let timeout = if self.releases().iter().any(is_old) { Duration::ZERO } else { ADOPTION_TIMEOUT };
         let adopted = active.wait_for(|protocol| protocol.supports(feature));
         match tokio::time::timeout(timeout, adopted).await {
             Ok(Ok(_)) => Ok(()),
@@ -133,9 +108,10 @@ impl Proposer {
     }
 
     fn refusal(&self, feature: Feature) -> Rejection {
-        let outdated = self.releases().into_iter().filter(|member| {
-            !member.is_connected || member.protocol.is_none_or(|known| !known.supports(feature))
-        });
+        let outdated = self
+            .releases()
+            .into_iter()
+            .filter(|member| !member.is_connected || member.protocol.is_none_or(|known| !known.supports(feature)));
         let mut reasons: Vec<String> = outdated.map(|member| self.describe(member)).collect();
         if reasons.is_empty() {
             reasons.push("it will be in force in a moment, so try again".to_owned());
@@ -153,11 +129,7 @@ impl Proposer {
 
     /// Why a member keeps a later protocol version from taking effect, and what to do.
     fn describe(&self, member: MemberProtocol) -> String {
-        let MemberProtocol {
-            member,
-            protocol,
-            is_connected,
-        } = member;
+        let MemberProtocol { member, protocol, is_connected } = member;
         let name = self.replica.read(|state| {
             let node = state.node(NodeId(member));
             node.map_or_else(String::new, |node| format!(" ({})", node.description.name))
@@ -166,9 +138,9 @@ impl Proposer {
             Some(protocol) => format!(
                 "node {member}{name} still has protocol version {protocol}, install the new pm there and restart its agent"
             ),
-            None => format!(
-                "node {member}{name} does not answer, start it or remove it (`pm cluster remove {member}`)"
-            ),
+            None => {
+                format!("node {member}{name} does not answer, start it or remove it (`pm cluster remove {member}`)")
+            }
         }
     }
 }
@@ -197,18 +169,11 @@ mod tests {
                     is_connected: *is_connected,
                 })
                 .collect();
-            assert_eq!(
-                common_protocol(&members),
-                common.map(ProtocolVersion),
-                "{members:?}"
-            );
+            assert_eq!(common_protocol(&members), common.map(ProtocolVersion), "{members:?}");
         };
 
         check(&[(Some(2), true)], Some(2));
-        check(
-            &[(Some(2), true), (Some(2), true), (Some(1), true)],
-            Some(1),
-        );
+        check(&[(Some(2), true), (Some(2), true), (Some(1), true)], Some(1));
         check(&[(Some(3), true), (Some(2), true)], Some(2));
         check(&[(Some(2), true), (None, false)], None);
         // It may start again with another version of `pm`.
@@ -222,11 +187,7 @@ mod tests {
         let (proposer, replica) = start(&directory).await;
         let term = proposer.status().term;
         proposer.adopt_protocol(term).await.unwrap();
-        assert_eq!(
-            replica.read(State::protocol),
-            ProtocolVersion::FIRST,
-            "no cluster yet"
-        );
+        assert_eq!(replica.read(State::protocol), ProtocolVersion::FIRST, "no cluster yet");
         proposer.propose(initialize()).await.unwrap().unwrap();
         let once = |number| {
             Command::Once(Once {
@@ -239,10 +200,7 @@ mod tests {
         };
         let first = proposer.propose(once(1)).await.unwrap();
 
-        proposer
-            .adopt_protocol(proposer.status().term)
-            .await
-            .unwrap();
+        proposer.adopt_protocol(proposer.status().term).await.unwrap();
 
         assert_eq!(replica.read(State::protocol), ProtocolVersion::CURRENT);
         // A request that is repeated after an upgrade gets the answer from before it.
@@ -250,16 +208,7 @@ mod tests {
         let other = proposer.propose(once(2)).await.unwrap().unwrap_err();
         assert_eq!(other.code, RejectionCode::Invalid);
         let named = proposer.named(Arc::new(once(3))).unwrap();
-        assert!(
-            matches!(
-                &*named,
-                Command::Once(Once {
-                    fingerprint: Some(_),
-                    ..
-                })
-            ),
-            "{named:?}"
-        );
+        assert!(matches!(&*named, Command::Once(Once { fingerprint: Some(_), .. })), "{named:?}");
     }
 
     #[tokio::test]
@@ -267,24 +216,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (proposer, replica) = start(&directory).await;
         proposer.propose(initialize()).await.unwrap().unwrap();
-        proposer
-            .add_learner(2, PeerAddress::new("two:1"))
-            .await
-            .unwrap();
+        proposer.add_learner(2, PeerAddress::new("two:1")).await.unwrap();
         let newer = workspace(1).with_key("key").with_fingerprint().unwrap();
 
-        proposer
-            .adopt_protocol(proposer.status().term)
-            .await
-            .unwrap();
+        proposer.adopt_protocol(proposer.status().term).await.unwrap();
         let refusal = proposer.propose(newer).await.unwrap().unwrap_err();
 
         assert_eq!(replica.read(State::protocol), ProtocolVersion::FIRST);
         assert_eq!(refusal.code, RejectionCode::ReleaseNotInForce);
-        assert!(
-            refusal.message.contains("node 2 does not answer"),
-            "{refusal}"
-        );
+        assert!(refusal.message.contains("node 2 does not answer"), "{refusal}");
         assert!(refusal.message.contains("pm cluster remove 2"), "{refusal}");
     }
 }

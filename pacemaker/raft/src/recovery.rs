@@ -108,13 +108,7 @@ impl Survivor {
         if machine.members().all(|(number, _)| number != member) {
             return Err(RecoveryError::NotMember);
         }
-        Ok(Self {
-            member,
-            last,
-            log,
-            machine,
-            replica,
-        })
+        Ok(Self { member, last, log, machine, replica })
     }
 
     /// The time of the last change that it knows.
@@ -132,10 +126,7 @@ impl Survivor {
     pub fn others(&self) -> Vec<LostMember> {
         let members = self.machine.members();
         let others = members.filter(|(number, _)| *number != self.member);
-        let others = others.map(|(node, seat)| LostMember {
-            node,
-            address: seat.address.clone(),
-        });
+        let others = others.map(|(node, seat)| LostMember { node, address: seat.address.clone() });
         others.collect()
     }
 
@@ -185,10 +176,7 @@ mod tests {
         drop((proposer, replica));
 
         let survivor = Survivor::open(directory.path(), 1).await.unwrap();
-        let expected = LostMember {
-            node: 2,
-            address: lost.address.clone(),
-        };
+        let expected = LostMember { node: 2, address: lost.address.clone() };
         assert_eq!(survivor.others(), [expected]);
         assert!(survivor.last_entry() >= (before.term, before.last));
         let later = survivor.as_of().after(Span::seconds(60));

@@ -28,18 +28,11 @@ async fn log_from_the_first_pm_version_reproduces_its_snapshot_exactly() {
     let mut machine = StateMachine::open(no_snapshots, Arc::clone(&replica)).unwrap();
     let mut log = LogStore::open(&pacemaker.join("raft"), &LogMetrics::default()).unwrap();
     let entries = log.try_get_log_entries(..=last).await.unwrap();
-    assert_eq!(
-        entries[0].log_id.index(),
-        0,
-        "the log begins with the cluster"
-    );
+    assert_eq!(entries[0].log_id.index(), 0, "the log begins with the cluster");
     let entries = entries.into_iter().map(|entry| Ok((entry, None)));
     machine.apply(stream::iter(entries)).await.unwrap();
 
-    let rebuilt = Image {
-        replica: replica.copy(),
-        ..image
-    };
+    let rebuilt = Image { replica: replica.copy(), ..image };
     let content = |bytes: &[u8]| zstd::decode_all(&bytes[HEADER_BYTES..]).unwrap();
     assert!(content(&bytes) == content(&rebuilt.encode().unwrap()));
 }

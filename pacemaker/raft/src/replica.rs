@@ -153,34 +153,20 @@ impl Replica {
 
     /// Applies one command unless something reads the state for longer than a millisecond. In that case, it returns
     /// `None`, and nothing has been applied.
-    pub(crate) fn try_apply(
-        &self,
-        command: &Command,
-        now: Timestamp,
-        index: Generation,
-    ) -> Option<Applied> {
+    pub(crate) fn try_apply(&self, command: &Command, now: Timestamp, index: Generation) -> Option<Applied> {
         let mut inner = self.inner.try_write_for(READERS_TIMEOUT)?;
         Some(self.apply_to(&mut inner, command, now, index))
     }
 
     #[cfg_attr(not(test), expect(clippy::unused_self, reason = "tests make it panic"))]
-    fn apply_to(
-        &self,
-        inner: &mut ReplicaState,
-        command: &Command,
-        now: Timestamp,
-        index: Generation,
-    ) -> Applied {
+    fn apply_to(&self, inner: &mut ReplicaState, command: &Command, now: Timestamp, index: Generation) -> Applied {
         let now = inner.now.max(now);
         inner.now = now;
         let state = &mut inner.state;
         let ctx = ApplyContext { now, index };
         let apply = || {
             #[cfg(test)]
-            assert!(
-                !self.panics.load(std::sync::atomic::Ordering::Relaxed),
-                "a defect"
-            );
+            assert!(!self.panics.load(std::sync::atomic::Ordering::Relaxed), "a defect");
             state.apply(command, &ctx)
         };
         catch_unwind(AssertUnwindSafe(apply)).map_err(|_| ApplyPanicked(index))
@@ -204,8 +190,7 @@ impl Replica {
         };
         let others = |published: &mut Generation| std::mem::replace(published, crons) != crons;
         self.crons_changed.send_if_modified(others);
-        let is_newer =
-            |published: &mut ProtocolVersion| std::mem::replace(published, protocol) != protocol;
+        let is_newer = |published: &mut ProtocolVersion| std::mem::replace(published, protocol) != protocol;
         self.protocol.send_if_modified(is_newer);
     }
 
@@ -237,8 +222,6 @@ pub(crate) fn has_changed(outcome: &Result<Outcome, Rejection>, actions: usize) 
 }
 
 fn wall_clock() -> Timestamp {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

@@ -113,9 +113,7 @@ impl Image {
             )));
         }
         if Sha256::digest(body)[..] != *check {
-            return Err(damaged(
-                "the checksum of the snapshot does not match its content",
-            ));
+            return Err(damaged("the checksum of the snapshot does not match its content"));
         }
         // From a slice, as for log entries: another kind of reader would compile the decoder of every record again.
         let content = zstd::decode_all(body).map_err(damaged)?;
@@ -128,10 +126,7 @@ impl Image {
                     decoded.members.membership()?,
                 ),
             },
-            replica: ReplicaState {
-                state: decoded.state,
-                now: decoded.now,
-            },
+            replica: ReplicaState { state: decoded.state, now: decoded.now },
             former: decoded.former,
         })
     }
@@ -147,17 +142,13 @@ impl SnapshotFiles {
     /// Opens the directory, or creates it if there is none.
     pub(crate) fn open(directory: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&directory)?;
-        Ok(Self {
-            storage: SnapshotStorage::Directory(directory),
-        })
+        Ok(Self { storage: SnapshotStorage::Directory(directory) })
     }
 
     /// The snapshots on the disk of a simulated machine.
     #[cfg(test)]
     pub(crate) fn simulated(snapshots: SimulatedSnapshots) -> Self {
-        Self {
-            storage: SnapshotStorage::Shelf(snapshots),
-        }
+        Self { storage: SnapshotStorage::Shelf(snapshots) }
     }
 
     /// Writes a snapshot that includes `last`, and removes those that are no longer needed. Blocks.
@@ -247,9 +238,7 @@ impl SnapshotStorage {
 
     fn list(&self) -> io::Result<Vec<PathBuf>> {
         match self {
-            Self::Directory(directory) => fs::read_dir(directory)?
-                .map(|item| Ok(item?.path()))
-                .collect(),
+            Self::Directory(directory) => fs::read_dir(directory)?.map(|item| Ok(item?.path())).collect(),
             #[cfg(test)]
             Self::Shelf(snapshots) => Ok(snapshots.list()),
         }
@@ -272,10 +261,7 @@ mod tests {
         let files = SnapshotFiles::open(directory.path().to_owned()).unwrap();
         let image = |now| Image {
             meta: SnapshotMeta::default(),
-            replica: ReplicaState {
-                state: State::default(),
-                now: Timestamp(now),
-            },
+            replica: ReplicaState { state: State::default(), now: Timestamp(now) },
             former: BTreeSet::from([7]),
         };
 

@@ -26,9 +26,7 @@ use crate::replica::{Replica, ReplicaState, has_changed};
 #[cfg(test)]
 use crate::simulation::runtime::spawn_blocking;
 use crate::snapshot_files::{Image, SnapshotFiles};
-use crate::types::{
-    LogId, MemberNode, Proposal, Reply, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig,
-};
+use crate::types::{LogId, MemberNode, Proposal, Reply, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Time between two attempts to write a snapshot to a full disk. Each may write most of it.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
@@ -73,37 +71,22 @@ impl StateMachine {
 
     /// The members and their addresses, including this one if it is a member.
     pub(super) fn members(&self) -> impl Iterator<Item = (u64, &MemberNode)> {
-        self.membership
-            .nodes()
-            .map(|(number, node)| (*number, node))
+        self.membership.nodes().map(|(number, node)| (*number, node))
     }
 
     /// Writes a snapshot as of `first_id`, which comes after everything that ever was in the log, for a group with only
     /// this member. `elapsed` is the time since the last change. Blocks.
-    pub(super) fn bootstrap(
-        &mut self,
-        member: u64,
-        first_id: LogId,
-        elapsed: Span,
-    ) -> io::Result<()> {
+    pub(super) fn bootstrap(&mut self, member: u64, first_id: LogId, elapsed: Span) -> io::Result<()> {
         let node = self.members().find(|(number, _)| *number == member);
-        let members: BTreeMap<u64, MemberNode> = node
-            .map(|(number, node)| (number, node.clone()))
-            .into_iter()
-            .collect();
-        let membership =
-            Membership::new(vec![BTreeSet::from([member])], members).map_err(io::Error::other)?;
+        let members: BTreeMap<u64, MemberNode> =
+            node.map(|(number, node)| (number, node.clone())).into_iter().collect();
+        let membership = Membership::new(vec![BTreeSet::from([member])], members).map_err(io::Error::other)?;
         self.change_members(StoredMembership::new(Some(first_id), membership));
         self.applied = Some(first_id);
         let mut replica = self.replica.copy();
-        replica
-            .state
-            .supersede(Generation(first_id.index()), elapsed);
+        replica.state.supersede(Generation(first_id.index()), elapsed);
         let image = Image {
-            meta: SnapshotMeta {
-                last_log_id: self.applied,
-                last_membership: self.membership.clone(),
-            },
+            meta: SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
             replica,
             former: BTreeSet::clone(&self.removed.borrow()),
         };
@@ -118,13 +101,10 @@ impl StateMachine {
     /// Adopts the new members, and remembers those that were removed.
     fn change_members(&mut self, membership: StoredMembership) {
         let departed = self.membership.nodes().map(|(number, _)| *number);
-        let departed: BTreeSet<u64> = departed
-            .filter(|number| membership.get_node(number).is_none())
-            .collect();
+        let departed: BTreeSet<u64> = departed.filter(|number| membership.get_node(number).is_none()).collect();
         self.membership = membership;
         if !departed.is_empty() {
-            self.removed
-                .send_modify(|removed| Arc::make_mut(removed).extend(departed));
+            self.removed.send_modify(|removed| Arc::make_mut(removed).extend(departed));
         }
     }
 
@@ -136,11 +116,7 @@ impl StateMachine {
         image.replica
     }
 
-    async fn apply_command(
-        &self,
-        proposal: &Proposal,
-        id: LogId,
-    ) -> io::Result<(Result<Outcome, Rejection>, bool)> {
+    async fn apply_command(&self, proposal: &Proposal, id: LogId) -> io::Result<(Result<Outcome, Rejection>, bool)> {
         let (now, index) = (proposal.now, Generation(id.index()));
         if let Command::AdoptProtocol(AdoptProtocol { protocol }) = &*proposal.command
             && *protocol > ProtocolVersion::CURRENT
@@ -165,11 +141,7 @@ impl StateMachine {
 }
 
 fn actions_of(command: &Command) -> usize {
-    if let Command::Act(act) = command {
-        act.actions.len()
-    } else {
-        0
-    }
+    if let Command::Act(act) = command { act.actions.len() } else { 0 }
 }
 
 fn generation(id: Option<LogId>) -> Generation {
@@ -232,21 +204,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Builder {
             files: self.files.clone(),
             image: state.map(|state| Image {
-                meta: SnapshotMeta {
-                    last_log_id: self.applied,
-                    last_membership: self.membership.clone(),
-                },
+                meta: SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() },
                 replica: state,
                 former: BTreeSet::clone(&self.removed.borrow()),
             }),
         }
     }
 
-    async fn install_snapshot(
-        &mut self,
-        _meta: &SnapshotMeta,
-        snapshot: SnapshotBytes,
-    ) -> io::Result<()> {
+    async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: SnapshotBytes) -> io::Result<()> {
         let bytes = snapshot.clone();
         let image = blocking(move || Image::decode(&bytes)).await?;
         let last = generation(image.meta.last_log_id);
@@ -265,10 +230,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> io::Result<Option<openraft::alias::SnapshotOf<TypeConfig, SnapshotBytes>>> {
         let files = self.files.clone();
         let newest = blocking(move || files.newest()).await?;
-        Ok(newest.map(|(snapshot, image)| Snapshot {
-            meta: image.meta,
-            snapshot,
-        }))
+        Ok(newest.map(|(snapshot, image)| Snapshot { meta: image.meta, snapshot }))
     }
 }
 
@@ -283,9 +245,7 @@ pub(crate) struct Builder {
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotBytes;
 
-    async fn build_snapshot(
-        &mut self,
-    ) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotBytes>> {
+    async fn build_snapshot(&mut self) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotBytes>> {
         let built = io::Error::other("a snapshot builder builds only one snapshot");
         let image = std::mem::replace(&mut self.image, Err(built))?;
         let (meta, snapshot) = blocking(move || Ok((image.meta.clone(), image.encode()?))).await?;
@@ -297,11 +257,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
 /// Writes a snapshot. openraft considers the disk broken after any error, so this waits while the disk is full.
 /// Meanwhile, the log keeps the entries that the snapshot would have made unnecessary.
-async fn write_when_space_allows(
-    files: &SnapshotFiles,
-    last: Generation,
-    bytes: &SnapshotBytes,
-) -> io::Result<()> {
+async fn write_when_space_allows(files: &SnapshotFiles, last: Generation, bytes: &SnapshotBytes) -> io::Result<()> {
     let mut is_waiting = false;
     loop {
         let (to, copy) = (files.clone(), bytes.clone());
@@ -317,8 +273,6 @@ async fn write_when_space_allows(
     }
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     spawn_blocking(work).await.map_err(io::Error::other)?
 }

@@ -115,11 +115,7 @@ async fn damaged_log_is_refused() {
         fs::write(&segment, bad).unwrap();
         assert!(matches!(open(&directory), Err(OpenError::Damaged { .. })));
     }
-    fs::write(
-        path(&directory).join("format"),
-        "2 0123456789abcdef 00000000\n",
-    )
-    .unwrap();
+    fs::write(path(&directory).join("format"), "2 0123456789abcdef 00000000\n").unwrap();
     assert!(matches!(open(&directory), Err(OpenError::Damaged { .. })));
 }
 
@@ -157,11 +153,8 @@ async fn torn_end_of_the_log_is_truncated() {
     drop(open(&directory).unwrap());
     let after = fs::read(&segment).unwrap();
     let sectors = after.chunks(512).zip(before.chunks(512));
-    let changed: Vec<usize> = sectors
-        .enumerate()
-        .filter(|(_, (after, before))| after != before)
-        .map(|(sector, _)| sector * 512)
-        .collect();
+    let changed: Vec<usize> =
+        sectors.enumerate().filter(|(_, (after, before))| after != before).map(|(sector, _)| sector * 512).collect();
     assert!(changed.len() > 3);
 
     for lost in changed {
@@ -185,10 +178,7 @@ async fn torn_end_of_the_log_is_truncated() {
 #[tokio::test]
 async fn log_spans_many_segments_and_purged_ones_are_deleted() {
     let directory = tempfile::tempdir().unwrap();
-    let lengths = SegmentLengths {
-        first: 4_096,
-        others: 8_192,
-    };
+    let lengths = SegmentLengths { first: 4_096, others: 8_192 };
     let open = || LogStore::open_with(&path(&directory), lengths, &LogMetrics::default()).unwrap();
     let segments = || {
         let files = fs::read_dir(path(&directory)).unwrap();
@@ -280,10 +270,7 @@ async fn empty_append_and_gap_in_the_log_are_harmless() {
 #[tokio::test]
 async fn log_opens_after_an_oversized_first_frame_is_lost_in_a_power_cut() {
     let directory = tempfile::tempdir().unwrap();
-    let lengths = SegmentLengths {
-        first: 4_096,
-        others: 8_192,
-    };
+    let lengths = SegmentLengths { first: 4_096, others: 8_192 };
     let open = || LogStore::open_with(&path(&directory), lengths, &LogMetrics::default()).unwrap();
     drop(open());
     // The power failed after a second segment was created for it, but before anything was written there.
@@ -300,10 +287,7 @@ async fn log_opens_after_an_oversized_first_frame_is_lost_in_a_power_cut() {
 #[tokio::test]
 async fn log_with_a_missing_segment_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
-    let lengths = SegmentLengths {
-        first: 4_096,
-        others: 8_192,
-    };
+    let lengths = SegmentLengths { first: 4_096, others: 8_192 };
     let open = || LogStore::open_with(&path(&directory), lengths, &LogMetrics::default());
     let mut log = open().unwrap();
     for index in 0..300 {
@@ -315,10 +299,7 @@ async fn log_with_a_missing_segment_is_rejected() {
         let file = path(&directory).join(missing);
         let bytes = fs::read(&file).unwrap();
         fs::remove_file(&file).unwrap();
-        assert!(
-            matches!(open(), Err(OpenError::Damaged { .. })),
-            "{missing}"
-        );
+        assert!(matches!(open(), Err(OpenError::Damaged { .. })), "{missing}");
         fs::write(&file, bytes).unwrap();
     }
     drop(open().unwrap());
@@ -355,10 +336,7 @@ async fn panic_while_applying_is_reported_within_a_second() {
     });
 
     let (answer, reason) = failed.await.unwrap();
-    assert!(
-        matches!(answer, Err(super::ProposeError::Failed(_))),
-        "{answer:?}"
-    );
+    assert!(matches!(answer, Err(super::ProposeError::Failed(_))), "{answer:?}");
     assert!(matches!(reason, super::ProposeError::Failed(_)));
 }
 
@@ -401,21 +379,16 @@ async fn heartbeats_do_not_wake_the_watchers_of_a_follower() {
     let (proposer, _replica) = start(&directory).await;
     proposer.raft.runtime_config().elect(false);
     let heartbeat = || {
-        proposer
-            .raft
-            .append_entries(openraft::raft::AppendEntriesRequest {
-                vote: Vote::new_committed(100, 2),
-                prev_log_id: None,
-                entries: Vec::new(),
-                leader_commit: None,
-            })
+        proposer.raft.append_entries(openraft::raft::AppendEntriesRequest {
+            vote: Vote::new_committed(100, 2),
+            prev_log_id: None,
+            entries: Vec::new(),
+            leader_commit: None,
+        })
     };
     heartbeat().await.unwrap().unwrap();
     let mut leadership = proposer.leadership.clone();
-    leadership
-        .wait_for(|seen| seen.vote.leader_id.term == 100)
-        .await
-        .unwrap();
+    leadership.wait_for(|seen| seen.vote.leader_id.term == 100).await.unwrap();
 
     for _ in 0..10 {
         heartbeat().await.unwrap().unwrap();
@@ -470,11 +443,7 @@ async fn state_is_the_same_after_snapshots_a_purge_and_a_restart() {
         proposer.propose(workspace(round)).await.unwrap().unwrap();
     }
     let before = replica.copy();
-    let snapshots = || {
-        fs::read_dir(directory.path().join("snapshots"))
-            .unwrap()
-            .count()
-    };
+    let snapshots = || fs::read_dir(directory.path().join("snapshots")).unwrap().count();
     while snapshots() < 2 || proposer.first_index() == 0 {
         tokio::task::yield_now().await;
     }
@@ -511,10 +480,7 @@ async fn slow_state_reader_delays_applying_but_not_heartbeats() {
     let mut proposing = pin!(proposer.propose(workspace(1)));
     let early = tokio::time::timeout(Duration::from_millis(50), &mut proposing).await;
 
-    assert!(
-        early.is_err(),
-        "it was applied while the state was being read"
-    );
+    assert!(early.is_err(), "it was applied while the state was being read");
     release.send(()).unwrap();
     reader.await.unwrap().unwrap();
     proposing.await.unwrap().unwrap();
@@ -533,15 +499,7 @@ pub(super) async fn start(directory: &TempDir) -> (Proposer, Arc<Replica>) {
     });
     let founder = Some(PeerAddress::new("one:1"));
     let metrics = LogMetrics::default();
-    let proposer = super::start(
-        directory.path(),
-        founder,
-        peers,
-        Arc::clone(&replica),
-        metrics,
-    )
-    .await
-    .unwrap();
+    let proposer = super::start(directory.path(), founder, peers, Arc::clone(&replica), metrics).await.unwrap();
     (proposer, replica)
 }
 

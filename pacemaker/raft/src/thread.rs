@@ -27,24 +27,22 @@ pub fn start(name: &str) -> io::Result<(Handle, DropGuard)> {
     let stopped = stop.clone();
     let ordinary = getpriority_process(None)?;
     let (sender, started) = mpsc::sync_channel(1);
-    thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(move || {
-            set_priority(ordinary - PRIORITY_GAIN);
-            let mut builder = Builder::new_current_thread();
-            // The threads for blocking work would inherit the priority.
-            builder.on_thread_start(move || set_priority(ordinary));
-            // Created here, because a caller that is itself a task could not drop it.
-            let runtime = match builder.enable_all().build() {
-                Ok(runtime) => runtime,
-                Err(error) => return sender.send(Err(error)),
-            };
-            let sent = sender.send(Ok(runtime.handle().clone()));
-            runtime.block_on(stopped.cancelled());
-            // Does not wait for a snapshot that is still being written.
-            runtime.shutdown_background();
-            sent
-        })?;
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
+        set_priority(ordinary - PRIORITY_GAIN);
+        let mut builder = Builder::new_current_thread();
+        // The threads for blocking work would inherit the priority.
+        builder.on_thread_start(move || set_priority(ordinary));
+        // Created here, because a caller that is itself a task could not drop it.
+        let runtime = match builder.enable_all().build() {
+            Ok(runtime) => runtime,
+            Err(error) => return sender.send(Err(error)),
+        };
+        let sent = sender.send(Ok(runtime.handle().clone()));
+        runtime.block_on(stopped.cancelled());
+        // Does not wait for a snapshot that is still being written.
+        runtime.shutdown_background();
+        sent
+    })?;
     let handle = started.recv().map_err(io::Error::other)??;
     Ok((handle, stop.drop_guard()))
 }
@@ -79,12 +77,8 @@ mod tests {
         let priority = || getpriority_process(None).unwrap();
         let (thread, _running) = start("urgent").unwrap();
 
-        let priorities =
-            thread.spawn(async move { (priority(), spawn_blocking(priority).await.unwrap()) });
+        let priorities = thread.spawn(async move { (priority(), spawn_blocking(priority).await.unwrap()) });
 
-        assert_eq!(
-            priorities.await.unwrap(),
-            (priority() - PRIORITY_GAIN, priority())
-        );
+        assert_eq!(priorities.await.unwrap(), (priority() - PRIORITY_GAIN, priority()));
     }
 }

@@ -63,19 +63,13 @@ pub(crate) struct MemberNode {
 impl MemberNode {
     /// Where links find it, and which log it must have.
     pub(crate) fn peer_address(&self) -> PeerAddress {
-        PeerAddress {
-            address: self.address.clone(),
-            incarnation: self.incarnation.clone(),
-        }
+        PeerAddress { address: self.address.clone(), incarnation: self.incarnation.clone() }
     }
 }
 
 impl From<PeerAddress> for MemberNode {
     fn from(peer_address: PeerAddress) -> Self {
-        Self {
-            address: peer_address.address,
-            incarnation: peer_address.incarnation,
-        }
+        Self { address: peer_address.address, incarnation: peer_address.incarnation }
     }
 }
 
@@ -96,11 +90,7 @@ pub(crate) struct Proposal {
 impl Proposal {
     /// A proposal that is not in a log yet.
     pub(crate) fn new(now: Timestamp, command: Arc<Command>) -> Self {
-        Self {
-            now,
-            command,
-            encoded: Encoded::default(),
-        }
+        Self { now, command, encoded: Encoded::default() }
     }
 }
 
@@ -160,14 +150,8 @@ impl From<&Membership<u64, MemberNode>> for StoredMembers {
     fn from(membership: &Membership<u64, MemberNode>) -> Self {
         Self {
             voters: membership.get_joint_config().clone(),
-            addresses: membership
-                .nodes()
-                .map(|(id, member)| (*id, member.address.clone()))
-                .collect(),
-            incarnations: membership
-                .nodes()
-                .map(|(id, member)| (*id, member.incarnation.clone()))
-                .collect(),
+            addresses: membership.nodes().map(|(id, member)| (*id, member.address.clone())).collect(),
+            incarnations: membership.nodes().map(|(id, member)| (*id, member.incarnation.clone())).collect(),
         }
     }
 }
@@ -183,10 +167,7 @@ impl StoredMembers {
             .into_iter()
             .map(|(id, address)| {
                 let incarnation = self.incarnations.remove(&id).unwrap_or_default();
-                let member = MemberNode {
-                    address,
-                    incarnation,
-                };
+                let member = MemberNode { address, incarnation };
                 (id, member)
             })
             .collect();
@@ -196,10 +177,7 @@ impl StoredMembers {
 
 impl From<LogId> for StoredLogId {
     fn from(id: LogId) -> Self {
-        Self {
-            term: id.committed_leader_id().term,
-            index: id.index(),
-        }
+        Self { term: id.committed_leader_id().term, index: id.index() }
     }
 }
 
@@ -211,21 +189,13 @@ impl From<StoredLogId> for LogId {
 
 impl From<&Vote> for StoredVote {
     fn from(vote: &Vote) -> Self {
-        Self {
-            term: vote.leader_id.term,
-            node: vote.leader_id.voted_for,
-            committed: vote.committed,
-        }
+        Self { term: vote.leader_id.term, node: vote.leader_id.voted_for, committed: vote.committed }
     }
 }
 
 impl From<StoredVote> for Vote {
     fn from(vote: StoredVote) -> Self {
-        if vote.committed {
-            Self::new_committed(vote.term, vote.node)
-        } else {
-            Self::new(vote.term, vote.node)
-        }
+        if vote.committed { Self::new_committed(vote.term, vote.node) } else { Self::new(vote.term, vote.node) }
     }
 }
 
@@ -253,10 +223,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> io::Result<Bytes> {
 /// Decodes an entry from the disk or the wire.
 pub(crate) fn decode_entry(bytes: &[u8]) -> io::Result<Entry> {
     let record: Record = decode(bytes)?;
-    let id = StoredLogId {
-        term: record.term,
-        index: record.index,
-    };
+    let id = StoredLogId { term: record.term, index: record.index };
     let payload = match record.body {
         Body::Blank => EntryPayload::Blank,
         Body::Command(proposal) => EntryPayload::Normal(proposal),
@@ -311,9 +278,7 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> io::Result
         return Err(damaged("a record is cut off"));
     };
     if Sha256::digest(body)[..CHECK_BYTES] != *check {
-        return Err(damaged(
-            "the checksum of a record does not match its content",
-        ));
+        return Err(damaged("the checksum of a record does not match its content"));
     }
     rmp_serde::from_slice(body).map_err(damaged)
 }
@@ -331,9 +296,7 @@ mod tests {
 
     #[test]
     fn encoded_bytes_are_cached_only_for_the_same_entry() {
-        let command = Arc::new(Command::ForgetPackages(ForgetPackages {
-            digests: BTreeSet::new(),
-        }));
+        let command = Arc::new(Command::ForgetPackages(ForgetPackages { digests: BTreeSet::new() }));
         let proposal = Proposal::new(Timestamp(1), command);
         let id = |index| LogId::new(LeaderId { term: 3 }, index);
         let entry = Entry::new(id(7), EntryPayload::Normal(proposal));

@@ -3,9 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use openraft::raft::{
-    AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use crate::peer::{Append, AppendResult, Ballot, Blob, PeerResponse, Transfer, VoteResult};
 use crate::types::{self, TypeConfig, Vote};
@@ -17,14 +15,8 @@ pub(super) fn blob(bytes: Bytes) -> Blob {
     Blob(bytes)
 }
 
-pub(super) fn append(
-    stream: u64,
-    request: &AppendEntriesRequest<TypeConfig>,
-) -> io::Result<Append> {
-    let entries = request
-        .entries
-        .iter()
-        .map(|entry| Ok(Blob(types::encode_entry(entry)?)));
+pub(super) fn append(stream: u64, request: &AppendEntriesRequest<TypeConfig>) -> io::Result<Append> {
+    let entries = request.entries.iter().map(|entry| Ok(Blob(types::encode_entry(entry)?)));
     Ok(Append {
         stream,
         vote: (&request.vote).into(),
@@ -54,9 +46,7 @@ pub(super) fn append_answer(result: &RaftAppendResult) -> PeerResponse {
     PeerResponse::Append(match result {
         Ok(matched) => AppendResult::Matched(matched.map(Into::into)),
         // Without a hint, the leader finds the last common entry by binary search.
-        Err(AppendError::Conflict { log_id, hint: _ }) => {
-            AppendResult::Conflict(Some((*log_id).into()))
-        }
+        Err(AppendError::Conflict { log_id, hint: _ }) => AppendResult::Conflict(Some((*log_id).into())),
         Err(AppendError::HigherVote(vote)) => AppendResult::HigherVote(vote.into()),
     })
 }
@@ -65,13 +55,10 @@ pub(super) fn append_answer(result: &RaftAppendResult) -> PeerResponse {
 pub(super) fn append_result(answer: PeerResponse) -> Result<RaftAppendResult, PeerResponse> {
     match answer {
         PeerResponse::Append(AppendResult::Matched(matched)) => Ok(Ok(matched.map(Into::into))),
-        PeerResponse::Append(AppendResult::Conflict(Some(at))) => Ok(Err(AppendError::Conflict {
-            log_id: at.into(),
-            hint: None,
-        })),
-        PeerResponse::Append(AppendResult::HigherVote(vote)) => {
-            Ok(Err(AppendError::HigherVote(vote.into())))
+        PeerResponse::Append(AppendResult::Conflict(Some(at))) => {
+            Ok(Err(AppendError::Conflict { log_id: at.into(), hint: None }))
         }
+        PeerResponse::Append(AppendResult::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote.into()))),
         answer => Err(answer),
     }
 }
@@ -105,9 +92,7 @@ pub(super) fn count(response: &VoteResponse<TypeConfig>) -> PeerResponse {
     })
 }
 
-pub(super) fn vote_response(
-    answer: PeerResponse,
-) -> Result<VoteResponse<TypeConfig>, PeerResponse> {
+pub(super) fn vote_response(answer: PeerResponse) -> Result<VoteResponse<TypeConfig>, PeerResponse> {
     match answer {
         PeerResponse::Ballot(counted) => Ok(VoteResponse {
             vote: counted.vote.into(),
@@ -127,11 +112,7 @@ pub(super) fn transfer(request: &TransferLeaderRequest<TypeConfig>) -> Transfer 
 }
 
 pub(super) fn transfer_request(transfer: &Transfer) -> TransferLeaderRequest<TypeConfig> {
-    TransferLeaderRequest::new(
-        transfer.from.into(),
-        transfer.to,
-        transfer.last.map(Into::into),
-    )
+    TransferLeaderRequest::new(transfer.from.into(), transfer.to, transfer.last.map(Into::into))
 }
 
 #[cfg(test)]
@@ -141,15 +122,8 @@ mod tests {
 
     #[test]
     fn transfer_ends_only_the_lease_of_the_leader_of_the_term_before() {
-        let ballot = |is_transfer| Ballot {
-            vote: StoredVote {
-                term: 5,
-                node: 2,
-                committed: false,
-            },
-            last: None,
-            is_transfer,
-        };
+        let ballot =
+            |is_transfer| Ballot { vote: StoredVote { term: 5, node: 2, committed: false }, last: None, is_transfer };
         let authority = |ballot, own| vote_request(&ballot, own).leadership_transfer_from;
         let predecessor = Vote::new_committed(4, 1);
 

@@ -15,9 +15,9 @@ use common::digest::Digest;
 use common::time::{Span, Timestamp};
 use node::tls::{self, BACKDATED, NodeIdentity, NodeKey, Subject, TlsError};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
-    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    PKCS_ECDSA_P256_SHA256, SanType, SerialNumber, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
+    date_time_ymd,
 };
 
 const CERTIFICATE_FILE: &str = "ca.pem";
@@ -58,9 +58,7 @@ pub enum AuthorityError {
     #[error("the key does not belong to the authority's certificate")]
     OtherKey,
     /// The signing request is not valid.
-    #[error(
-        "could not read the signing request: expected a PKCS #10 request for an ECDSA P-256 key, as PEM"
-    )]
+    #[error("could not read the signing request: expected a PKCS #10 request for an ECDSA P-256 key, as PEM")]
     Request,
     /// Signing failed.
     #[error("could not sign a certificate")]
@@ -81,17 +79,12 @@ impl Authority {
     pub fn create(cluster: &str, now: Timestamp) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(AuthorityError::Sign)?;
         let mut parameters = base_params(now, LIFETIME)?;
-        parameters
-            .distinguished_name
-            .push(DnType::CommonName, format!("Paasmaker cluster {cluster}"));
+        parameters.distinguished_name.push(DnType::CommonName, format!("Paasmaker cluster {cluster}"));
         // It may sign nodes, but no other authorities.
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = parameters.self_signed(&key).map_err(AuthorityError::Sign)?;
-        Ok(Self {
-            certificate: certificate.pem(),
-            issuer: Issuer::new(parameters, key),
-        })
+        Ok(Self { certificate: certificate.pem(), issuer: Issuer::new(parameters, key) })
     }
 
     /// Reads the certificate and key that another pacemaker gave.
@@ -104,10 +97,7 @@ impl Authority {
             return Err(AuthorityError::OtherKey);
         }
         let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(AuthorityError::Damaged)?;
-        Ok(Self {
-            certificate: certificate.to_owned(),
-            issuer,
-        })
+        Ok(Self { certificate: certificate.to_owned(), issuer })
     }
 
     /// Reads the authority from a directory; `None` on nodes that are not pacemakers. Blocks.
@@ -120,9 +110,7 @@ impl Authority {
             fs::read_to_string(&path).map_err(|source| AuthorityError::File { path, source })
         };
         let key = match read(KEY_FILE) {
-            Err(AuthorityError::File { source, .. })
-                if source.kind() == io::ErrorKind::NotFound =>
-            {
+            Err(AuthorityError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 return Ok(None);
             }
             key => key?,
@@ -135,13 +123,8 @@ impl Authority {
     /// # Errors
     /// When a file cannot be written.
     pub fn store(&self, directory: &Path) -> Result<(), AuthorityError> {
-        let wrap = |source| AuthorityError::File {
-            path: directory.to_owned(),
-            source,
-        };
-        let write = |name, text: &str| {
-            host::write_private(&directory.join(name), text.as_bytes()).map_err(wrap)
-        };
+        let wrap = |source| AuthorityError::File { path: directory.to_owned(), source };
+        let write = |name, text: &str| host::write_private(&directory.join(name), text.as_bytes()).map_err(wrap);
         write(CERTIFICATE_FILE, &self.certificate)?;
         // The key comes last, because `load` looks for it first.
         write(KEY_FILE, &self.key_pem())
@@ -187,10 +170,8 @@ impl Authority {
         request.params.is_ca = IsCa::ExplicitNoCa;
         request.params.use_authority_key_identifier_extension = true;
         request.params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        request.params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        request.params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let signed = request.signed_by(&self.issuer);
         Ok(signed.map_err(AuthorityError::Sign)?.pem())
     }
@@ -199,10 +180,7 @@ impl Authority {
     ///
     /// # Errors
     /// The same as [`Authority::sign`].
-    #[expect(
-        clippy::unused_self,
-        reason = "accepting a request is up to the authority"
-    )]
+    #[expect(clippy::unused_self, reason = "accepting a request is up to the authority")]
     pub(crate) fn check_request(&self, signing_request: &str) -> Result<(), AuthorityError> {
         read_request(signing_request).map(|_| ())
     }
@@ -211,12 +189,7 @@ impl Authority {
     ///
     /// # Errors
     /// When the system provides no random numbers.
-    pub fn issue(
-        &self,
-        subject: &Subject,
-        now: Timestamp,
-        ttl: Span,
-    ) -> Result<NodeIdentity, AuthorityError> {
+    pub fn issue(&self, subject: &Subject, now: Timestamp, ttl: Span) -> Result<NodeIdentity, AuthorityError> {
         self.reissue(&NodeKey::generate()?.to_pem(), subject, now, ttl)
     }
 
@@ -243,8 +216,7 @@ fn read_request(signing_request: &str) -> Result<CertificateSigningRequestParams
     if signing_request.len() > REQUEST_MAX_BYTES {
         return Err(AuthorityError::Request);
     }
-    let request = CertificateSigningRequestParams::from_pem(signing_request)
-        .map_err(|_| AuthorityError::Request)?;
+    let request = CertificateSigningRequestParams::from_pem(signing_request).map_err(|_| AuthorityError::Request)?;
     if *request.public_key.algorithm() != PKCS_ECDSA_P256_SHA256 {
         return Err(AuthorityError::Request);
     }
@@ -270,8 +242,7 @@ fn is_of_key(certificate: &str, key: &KeyPair) -> bool {
     let Ok((_, pem)) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()) else {
         return false;
     };
-    pem.parse_x509()
-        .is_ok_and(|parsed| parsed.public_key().subject_public_key.data == key.public_key_raw())
+    pem.parse_x509().is_ok_and(|parsed| parsed.public_key().subject_public_key.data == key.public_key_raw())
 }
 
 #[cfg(test)]

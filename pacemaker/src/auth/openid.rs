@@ -10,8 +10,7 @@ use common::user::UserName;
 use node::openid::{Http, Metadata, ProviderError};
 use node::tls::wall_clock;
 use openidconnect::core::{
-    CoreClient, CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm,
-    CoreJwsSigningAlgorithm,
+    CoreClient, CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm,
 };
 use openidconnect::{AccessToken, AdditionalClaims, ClientId, IdToken, Nonce, UserInfoClaims};
 use pacemaker_core::records::users::Provider;
@@ -35,12 +34,7 @@ struct ExtraClaims {
 
 impl AdditionalClaims for ExtraClaims {}
 
-type SignedToken = IdToken<
-    ExtraClaims,
-    CoreGenderClaim,
-    CoreJweContentEncryptionAlgorithm,
-    CoreJwsSigningAlgorithm,
->;
+type SignedToken = IdToken<ExtraClaims, CoreGenderClaim, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm>;
 
 /// Why a login was refused.
 #[derive(Debug, thiserror::Error)]
@@ -52,9 +46,7 @@ pub(crate) enum LoginRefusal {
     #[error("the token was not signed by the provider for this login ({0})")]
     Token(String),
     /// The provider gives no valid name for a user.
-    #[error(
-        "the provider gives neither an email address nor a short name that is valid as a user name"
-    )]
+    #[error("the provider gives neither an email address nor a short name that is valid as a user name")]
     Nameless,
 }
 
@@ -78,24 +70,19 @@ pub(crate) async fn check(
     let http = Http::new(&provider.issuer)?;
     let metadata = http.discover(&provider.issuer).await?;
     let client = ClientId::new(provider.client.clone());
-    let verifier = CoreIdTokenVerifier::new_public_client(
-        client.clone(),
-        metadata.issuer().clone(),
-        metadata.jwks().clone(),
-    )
-    .set_allowed_algs(metadata.id_token_signing_alg_values_supported().clone())
-    .set_issue_time_verifier_fn(|issued| {
-        let issued = u64::try_from(issued.timestamp_millis()).unwrap_or_default();
-        match wall_clock() < Timestamp(issued).after(AGE_MAX) {
-            true => Ok(()),
-            false => Err("it is too old".to_owned()),
-        }
-    });
+    let verifier =
+        CoreIdTokenVerifier::new_public_client(client.clone(), metadata.issuer().clone(), metadata.jwks().clone())
+            .set_allowed_algs(metadata.id_token_signing_alg_values_supported().clone())
+            .set_issue_time_verifier_fn(|issued| {
+                let issued = u64::try_from(issued.timestamp_millis()).unwrap_or_default();
+                match wall_clock() < Timestamp(issued).after(AGE_MAX) {
+                    true => Ok(()),
+                    false => Err("it is too old".to_owned()),
+                }
+            });
     // Logins without a browser get a token without a nonce.
     let check_nonce = |nonce: Option<&Nonce>| match nonce {
-        Some(nonce) if nonce.secret() != login.as_str() => {
-            Err("it is for another login".to_owned())
-        }
+        Some(nonce) if nonce.secret() != login.as_str() => Err("it is for another login".to_owned()),
         Some(_) | None => Ok(()),
     };
     let signed = token.claims(&verifier, check_nonce).map_err(refused)?;
@@ -145,11 +132,7 @@ async fn fetch_user_info(
 }
 
 impl UserClaims {
-    fn fill(
-        &mut self,
-        user_info: &UserInfoClaims<ExtraClaims, CoreGenderClaim>,
-        groups_claim: &str,
-    ) {
+    fn fill(&mut self, user_info: &UserInfoClaims<ExtraClaims, CoreGenderClaim>, groups_claim: &str) {
         if self.email.is_none() {
             self.email = user_info.email().map(|email| email.to_string());
             self.is_verified = user_info.email_verified().unwrap_or_default();
@@ -171,9 +154,8 @@ impl UserClaims {
 }
 
 fn groups(others: &ExtraClaims, claim: &str) -> Option<BTreeSet<String>> {
-    let can_have_role = |text: &&str| {
-        text.chars().count() <= GROUP_MAX_CHARACTERS && !text.chars().any(char::is_control)
-    };
+    let can_have_role =
+        |text: &&str| text.chars().count() <= GROUP_MAX_CHARACTERS && !text.chars().any(char::is_control);
     let text = |value: &Value| value.as_str().filter(can_have_role).map(str::to_owned);
     match others.claims.get(claim)? {
         Value::Array(groups) => Some(groups.iter().filter_map(text).take(GROUPS_MAX).collect()),

@@ -22,9 +22,7 @@ pub(crate) struct Passwords {
 
 impl Default for Passwords {
     fn default() -> Self {
-        Self {
-            permits: Semaphore::new(CONCURRENCY),
-        }
+        Self { permits: Semaphore::new(CONCURRENCY) }
     }
 }
 
@@ -39,36 +37,24 @@ impl Passwords {
         let text = normalize(password);
         self.run_blocking(move || {
             let hash: Result<PasswordHash, _> = Argon2::default().hash_password(text.as_bytes());
-            hash.map(|hash| Secret::new(hash.to_string()))
-                .map_err(|error| HashError(error.to_string()))
+            hash.map(|hash| Secret::new(hash.to_string())).map_err(|error| HashError(error.to_string()))
         })
         .await?
     }
 
     /// True if the password has this hash. Without a hash, it is false, but takes as long.
-    pub(crate) async fn verify(
-        &self,
-        password: &Secret,
-        hash: Option<&Secret>,
-    ) -> Result<bool, HashError> {
+    pub(crate) async fn verify(&self, password: &Secret, hash: Option<&Secret>) -> Result<bool, HashError> {
         let text = normalize(password);
         let has_hash = hash.is_some();
         let hash = hash.map_or(DUMMY_HASH, Secret::reveal).to_owned();
         let is_valid = self.run_blocking(move || {
             let hash = PasswordHash::new(&hash).map_err(|error| HashError(error.to_string()))?;
-            Ok::<bool, HashError>(
-                Argon2::default()
-                    .verify_password(text.as_bytes(), &hash)
-                    .is_ok(),
-            )
+            Ok::<bool, HashError>(Argon2::default().verify_password(text.as_bytes(), &hash).is_ok())
         });
         Ok(is_valid.await?? && has_hash)
     }
 
-    async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, HashError> {
+    async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, HashError> {
         let permit = self.permits.acquire().await;
         let _permit = permit.map_err(|error| HashError(error.to_string()))?;
         let result = pacemaker_raft::thread::spawn_blocking(work).await;
@@ -78,9 +64,7 @@ impl Passwords {
 
 /// Keyboards encode the same letter in different ways.
 pub(crate) fn normalize(password: &Secret) -> String {
-    ComposingNormalizerBorrowed::new_nfkc()
-        .normalize(password.reveal())
-        .into_owned()
+    ComposingNormalizerBorrowed::new_nfkc().normalize(password.reveal()).into_owned()
 }
 
 #[cfg(test)]

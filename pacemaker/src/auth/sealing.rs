@@ -42,10 +42,7 @@ impl Sealer {
         let key = UnboundKey::new(&AES_256_GCM, derive("paasmaker settings").as_ref());
         Self {
             key: LessSafeKey::new(key.expect("a digest has the length of a key")),
-            nonces: hmac::Key::new(
-                hmac::HMAC_SHA256,
-                derive("paasmaker settings' nonces").as_ref(),
-            ),
+            nonces: hmac::Key::new(hmac::HMAC_SHA256, derive("paasmaker settings' nonces").as_ref()),
         }
     }
 
@@ -57,11 +54,7 @@ impl Sealer {
         nonce.copy_from_slice(&tag.as_ref()[..NONCE_LEN]);
         let mut bytes = value.as_bytes().to_vec();
         self.key
-            .seal_in_place_append_tag(
-                Nonce::assume_unique_for_key(nonce),
-                Aad::from(name),
-                &mut bytes,
-            )
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(name), &mut bytes)
             .expect("a value is short enough to be sealed");
         Sealed(digits(&[&nonce[..], &bytes].concat()))
     }
@@ -77,10 +70,7 @@ impl Sealer {
             let mut bytes: Vec<u8> = bytes.collect::<Option<_>>()?;
             let (nonce, sealed) = bytes.split_at_mut_checked(NONCE_LEN)?;
             let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-            let opened = self
-                .key
-                .open_in_place(nonce, Aad::from(name), sealed)
-                .ok()?;
+            let opened = self.key.open_in_place(nonce, Aad::from(name), sealed).ok()?;
             String::from_utf8(opened.to_vec()).ok()
         };
         open().ok_or_else(|| OpenError(name.to_owned()))
@@ -231,14 +221,9 @@ mod tests {
         .unwrap();
         let (mut env, mut secrets) = (BTreeMap::new(), BTreeSet::new());
         credentials::add_variables(&mut env, &[spec], &services);
-        env.insert(
-            "PGPASSWORD".to_owned(),
-            "${{services.db.password}}".to_owned(),
-        );
+        env.insert("PGPASSWORD".to_owned(), "${{services.db.password}}".to_owned());
 
-        sealer
-            .open_services(&mut services, &mut env, &mut secrets)
-            .unwrap();
+        sealer.open_services(&mut services, &mut env, &mut secrets).unwrap();
 
         assert_eq!(env["NAME"], "shop");
         assert_eq!(env["LOGIN"], "me:0123456789");
@@ -253,14 +238,8 @@ mod tests {
 
         assert!(sealed.bytes().all(|byte| byte.is_ascii_hexdigit()));
         let again = Sealer::new("a key");
-        assert_eq!(
-            again.open("PASSWORD", &sealed).unwrap(),
-            "open sesame \u{1f511}"
-        );
-        assert_eq!(
-            again.seal("PASSWORD", "open sesame \u{1f511}"),
-            Sealed(sealed.clone())
-        );
+        assert_eq!(again.open("PASSWORD", &sealed).unwrap(), "open sesame \u{1f511}");
+        assert_eq!(again.seal("PASSWORD", "open sesame \u{1f511}"), Sealed(sealed.clone()));
         assert!(again.open("OTHER", &sealed).is_err());
         assert!(Sealer::new("another").open("PASSWORD", &sealed).is_err());
         assert!(again.open("PASSWORD", &sealed[..20]).is_err());

@@ -29,9 +29,8 @@ impl TotpKey {
         // Apps show a space in the middle.
         let code: String = code.split_whitespace().collect();
         let current = now.0 / STEP_MS;
-        (current.saturating_sub(1)..=current + 1).rfind(|step| {
-            verify_slices_are_equal(self.code(*step).as_bytes(), code.as_bytes()).is_ok()
-        })
+        (current.saturating_sub(1)..=current + 1)
+            .rfind(|step| verify_slices_are_equal(self.code(*step).as_bytes(), code.as_bytes()).is_ok())
     }
 
     fn code(&self, step: u64) -> String {

@@ -15,11 +15,7 @@ use crate::error::Error;
 const FIRST_WORKSPACE: &str = "default";
 
 /// Waits until the log is applied, and creates the cluster if there is none.
-pub(crate) async fn prepare_cluster(
-    config: &Config,
-    proposer: &Proposer,
-    replica: &Replica,
-) -> Result<(), Error> {
+pub(crate) async fn prepare_cluster(config: &Config, proposer: &Proposer, replica: &Replica) -> Result<(), Error> {
     loop {
         match proposer.barrier().await {
             Ok(()) if config.founder || replica.read(pacemaker_core::State::is_initialized) => {
@@ -34,10 +30,7 @@ pub(crate) async fn prepare_cluster(
         create_cluster(config, proposer, replica).await?;
     }
     adopt_protocol(proposer).await;
-    let configured = [
-        ("administrator_token", &config.administrator_token),
-        ("node_token", &config.node_token),
-    ];
+    let configured = [("administrator_token", &config.administrator_token), ("node_token", &config.node_token)];
     // With certificates, only the founder and people use tokens.
     for (name, token) in configured.iter().filter(|_| config.tls.is_none()) {
         let hash = token_hash(token);
@@ -60,11 +53,7 @@ async fn adopt_protocol(proposer: &Proposer) {
 }
 
 /// Creates the cluster, unless that has been done.
-async fn create_cluster(
-    config: &Config,
-    proposer: &Proposer,
-    replica: &Replica,
-) -> Result<(), Error> {
+async fn create_cluster(config: &Config, proposer: &Proposer, replica: &Replica) -> Result<(), Error> {
     if !replica.read(pacemaker_core::State::is_initialized) {
         let command = Command::InitializeCluster(InitializeCluster {
             id: match &config.cluster {
@@ -83,11 +72,8 @@ async fn create_cluster(
     }
     if replica.read(|state| state.workspaces().is_empty()) {
         let stub = WorkspaceStub::parse(FIRST_WORKSPACE).expect("the name is valid");
-        let command = Command::CreateWorkspace(CreateWorkspace {
-            name: FIRST_WORKSPACE.to_owned(),
-            stub,
-            tags: BTreeMap::new(),
-        });
+        let command =
+            Command::CreateWorkspace(CreateWorkspace { name: FIRST_WORKSPACE.to_owned(), stub, tags: BTreeMap::new() });
         propose(proposer, command).await?;
     }
     Ok(())
@@ -105,10 +91,5 @@ fn first_tokens(config: &Config) -> BTreeMap<String, TokenRole> {
 }
 
 async fn propose(proposer: &Proposer, command: Command) -> Result<(), Error> {
-    proposer
-        .propose(command)
-        .await
-        .map_err(Error::Failed)?
-        .map_err(Error::Initialize)
-        .map(|_| ())
+    proposer.propose(command).await.map_err(Error::Failed)?.map_err(Error::Initialize).map(|_| ())
 }

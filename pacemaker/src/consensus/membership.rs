@@ -161,10 +161,7 @@ impl Members {
             .iter()
             .filter_map(|member| {
                 let address = wanted.get(&member.number)?;
-                let peer_address = PeerAddress {
-                    address: address.clone(),
-                    ..member.peer_address()
-                };
+                let peer_address = PeerAddress { address: address.clone(), ..member.peer_address() };
                 (peer_address != member.peer_address()).then_some((member.number, peer_address))
             })
             .collect();
@@ -173,9 +170,8 @@ impl Members {
             return self.proposer.move_members(moved).await;
         }
         let mut removed = Arc::clone(&self.proposer.removed().borrow());
-        let is_new = |number: &u64, removed: &BTreeSet<u64>| {
-            group.member(*number).is_none() && !removed.contains(number)
-        };
+        let is_new =
+            |number: &u64, removed: &BTreeSet<u64>| group.member(*number).is_none() && !removed.contains(number);
         if wanted.keys().any(|number| is_new(number, &removed)) {
             // A removal is known only once it is applied, a moment after it is committed. If a removed pacemaker were
             // added again, it would be a voter that never answers.
@@ -190,10 +186,7 @@ impl Members {
                 return self.proposer.add_learner(*number, peer_address).await;
             }
         }
-        let caught_up = group
-            .members
-            .iter()
-            .filter(|member| !member.is_voter && self.has_caught_up(group, member));
+        let caught_up = group.members.iter().filter(|member| !member.is_voter && self.has_caught_up(group, member));
         let promoted = self.promotable(group, numbers(caught_up)).await;
         if promoted.is_empty() {
             return Ok(());
@@ -208,10 +201,7 @@ impl Members {
     async fn promotable(&self, group: &Group, mut caught_up: BTreeSet<u64>) -> BTreeSet<NodeId> {
         let voters = nodes(group.voters());
         loop {
-            let promoted = pacemaker_core::nodes::membership::wanted_voters(
-                &voters,
-                &nodes(caught_up.clone()),
-            );
+            let promoted = pacemaker_core::nodes::membership::wanted_voters(&voters, &nodes(caught_up.clone()));
             let mut missing = BTreeSet::new();
             for node in &promoted {
                 if !self.fetches.has_all(node.0).await {
@@ -231,11 +221,7 @@ impl Members {
         match self.proposer.finish_change().await {
             // Another change has just begun.
             Err(ProposeError::Membership(reason)) => {
-                tracing::debug!(
-                    term = group.term,
-                    reason,
-                    "the group of pacemakers is already changing"
-                );
+                tracing::debug!(term = group.term, reason, "the group of pacemakers is already changing");
                 Ok(())
             }
             settled => settled,
@@ -259,16 +245,10 @@ impl Members {
 
     /// Asks a pacemaker that has joined which log it has.
     async fn identify(&self, number: u64, address: &str) -> Option<PeerAddress> {
-        let unverified = PeerAddress {
-            address: address.to_owned(),
-            incarnation: String::new(),
-        };
+        let unverified = PeerAddress { address: address.to_owned(), incarnation: String::new() };
         let link = self.peers.link(number, &unverified, Lane::Quick);
         match link.call(&Request::Ping, HELLO_TIMEOUT).await {
-            Ok(_) => Some(PeerAddress {
-                incarnation: link.hello()?.incarnation,
-                ..unverified
-            }),
+            Ok(_) => Some(PeerAddress { incarnation: link.hello()?.incarnation, ..unverified }),
             Err(error) => {
                 tracing::debug!(%error, "a joining pacemaker does not answer yet");
                 None
@@ -338,11 +318,7 @@ impl Members {
                 return PeerResponse::Unknown(error.to_string());
             }
             let is_removed = self.proposer.removed().borrow().contains(&node.0);
-            return if is_removed {
-                PeerResponse::Done
-            } else {
-                PeerResponse::Refused(String::new())
-            };
+            return if is_removed { PeerResponse::Done } else { PeerResponse::Refused(String::new()) };
         }
         let voters = nodes(group.voters());
         if voters.len() == 1 && voters.contains(&node) {
@@ -358,14 +334,12 @@ impl Members {
         }
         let is_voter = voters.contains(&node);
         let replacements = if is_voter {
-            let candidates = group.members.iter().filter(|member| {
-                !member.is_voter && member.number != node.0 && self.has_caught_up(&group, member)
-            });
+            let candidates = group
+                .members
+                .iter()
+                .filter(|member| !member.is_voter && member.number != node.0 && self.has_caught_up(&group, member));
             let rest = voters.iter().filter(|voter| **voter != node).copied();
-            pacemaker_core::nodes::membership::wanted_voters(
-                &rest.collect(),
-                &nodes(numbers(candidates)),
-            )
+            pacemaker_core::nodes::membership::wanted_voters(&rest.collect(), &nodes(numbers(candidates)))
         } else {
             BTreeSet::new()
         };
@@ -374,10 +348,7 @@ impl Members {
         match tokio::time::timeout_at(Instant::now() + CHANGE_TIMEOUT, removal).await {
             Ok(Ok(())) => PeerResponse::Done,
             Ok(Err(ProposeError::Membership(reason))) => {
-                tracing::info!(
-                    reason,
-                    "the removal of a pacemaker has to wait for another change of the group"
-                );
+                tracing::info!(reason, "the removal of a pacemaker has to wait for another change of the group");
                 PeerResponse::NotLeader(None)
             }
             Ok(Err(error)) => PeerResponse::Unknown(error.to_string()),
@@ -400,10 +371,7 @@ impl Members {
 }
 
 /// Waits for a change of the state, but at least until `at`.
-async fn changed_after(
-    changes: &mut watch::Receiver<Generation>,
-    at: Instant,
-) -> Result<(), watch::error::RecvError> {
+async fn changed_after(changes: &mut watch::Receiver<Generation>, at: Instant) -> Result<(), watch::error::RecvError> {
     tokio::time::sleep_until(at).await;
     changes.changed().await
 }

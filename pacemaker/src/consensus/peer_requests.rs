@@ -65,11 +65,7 @@ impl From<peer::Group> for Group {
             term: group.term,
             leader: group.leader,
             voters: group.voter_sets,
-            members: group
-                .members
-                .iter()
-                .map(|member| (member.number, member.address.clone()))
-                .collect(),
+            members: group.members.iter().map(|member| (member.number, member.address.clone())).collect(),
         }
     }
 }
@@ -80,10 +76,7 @@ impl Group {
         self.members
             .iter()
             .filter(|(member, _)| **member != self.local_id)
-            .map(|(member, address)| Peer {
-                member: *member,
-                address: address.clone(),
-            })
+            .map(|(member, address)| Peer { member: *member, address: address.clone() })
             .collect()
     }
 
@@ -94,8 +87,7 @@ impl Group {
 
     /// True if what is stored on `members` can be acknowledged: they have a majority of every set of voters.
     pub(crate) fn has_majority(&self, members: &BTreeSet<u64>) -> bool {
-        let is_majority =
-            |voters: &BTreeSet<u64>| voters.intersection(members).count() * 2 > voters.len();
+        let is_majority = |voters: &BTreeSet<u64>| voters.intersection(members).count() * 2 > voters.len();
         !self.voters.is_empty() && self.voters.iter().all(is_majority)
     }
 }
@@ -125,11 +117,7 @@ impl Pacemakers {
             value.set_sensitive(true);
             value
         });
-        Self {
-            get_group: Arc::new(get_group),
-            connections,
-            authorization,
-        }
+        Self { get_group: Arc::new(get_group), connections, authorization }
     }
 
     /// The group as it is now.
@@ -147,15 +135,9 @@ impl Pacemakers {
         method: Method,
         path: &str,
     ) -> Result<RequestBuilder, pacemaker_client::Error> {
-        let scheme = if self.connections.is_tls() {
-            "https"
-        } else {
-            "http"
-        };
-        let request = self
-            .connections
-            .to(NodeId(peer.member))?
-            .request(method, format!("{scheme}://{}{path}", peer.address));
+        let scheme = if self.connections.is_tls() { "https" } else { "http" };
+        let request =
+            self.connections.to(NodeId(peer.member))?.request(method, format!("{scheme}://{}{path}", peer.address));
         Ok(match &self.authorization {
             Some(authorization) => request.header(AUTHORIZATION, authorization),
             None => request,
@@ -180,19 +162,10 @@ mod tests {
     #[test]
     fn quorum_needs_a_majority_of_every_voter_set() {
         let check = |voters: &[&[u64]], stored: &[u64], expected: bool| {
-            let group = Group {
-                voters: voters
-                    .iter()
-                    .map(|set| set.iter().copied().collect())
-                    .collect(),
-                ..Group::default()
-            };
+            let group =
+                Group { voters: voters.iter().map(|set| set.iter().copied().collect()).collect(), ..Group::default() };
             let stored = stored.iter().copied().collect();
-            assert_eq!(
-                group.has_majority(&stored),
-                expected,
-                "{voters:?} {stored:?}"
-            );
+            assert_eq!(group.has_majority(&stored), expected, "{voters:?} {stored:?}");
         };
 
         check(&[&[1]], &[1], true);

@@ -32,11 +32,7 @@ pub(crate) struct Service {
 }
 
 /// Answers the peer until it disconnects, or until `stop`.
-pub(crate) async fn serve(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    service: Service,
-    stop: CancellationToken,
-) {
+pub(crate) async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, service: Service, stop: CancellationToken) {
     let (reader, writer) = tokio::io::split(stream);
     let (answers, queued) = mpsc::channel(ANSWERS_LENGTH);
     let ended = tokio::select! {
@@ -50,11 +46,7 @@ pub(crate) async fn serve(
     }
 }
 
-async fn read(
-    mut reader: impl AsyncRead + Unpin,
-    service: Service,
-    answers: mpsc::Sender<Bytes>,
-) -> io::Result<()> {
+async fn read(mut reader: impl AsyncRead + Unpin, service: Service, answers: mpsc::Sender<Bytes>) -> io::Result<()> {
     let answers = ResponseSender(answers);
     let service = Arc::new(service);
     let mut buffer = BytesMut::new();
@@ -69,8 +61,7 @@ async fn read(
         let request = match frame::body(&bytes) {
             Ok(request) => request,
             Err(error) => {
-                let answer =
-                    PeerResponse::Refused(format!("could not decode the request: {error}"));
+                let answer = PeerResponse::Refused(format!("could not decode the request: {error}"));
                 answers.send(number, &answer).await;
                 continue;
             }
@@ -101,10 +92,7 @@ async fn read(
     Ok(())
 }
 
-async fn write(
-    mut writer: impl AsyncWrite + Unpin,
-    mut queued: mpsc::Receiver<Bytes>,
-) -> io::Result<()> {
+async fn write(mut writer: impl AsyncWrite + Unpin, mut queued: mpsc::Receiver<Bytes>) -> io::Result<()> {
     while let Some(first) = queued.recv().await {
         let bytes = frame::coalesce(first, || queued.try_recv().ok());
         writer.write_all(&bytes).await?;
@@ -135,9 +123,7 @@ impl Service {
             Request::Group => PeerResponse::Group(Box::new(self.proposer.group())),
             Request::Heard => PeerResponse::Heard(self.leader.report_ages()),
             Request::Ping => PeerResponse::Done,
-            Request::Snapshot(_) => {
-                PeerResponse::Refused("a part of a snapshot came out of order".to_owned())
-            }
+            Request::Snapshot(_) => PeerResponse::Refused("a part of a snapshot came out of order".to_owned()),
         }
     }
 

@@ -64,12 +64,7 @@ impl Duty for Archiver {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(ServiceKey, ArchivedService)> {
-        let task = |key: ServiceKey| ArchivedService {
-            key,
-            failures: 0,
-            base_failure: None,
-            indexed: None,
-        };
+        let task = |key: ServiceKey| ArchivedService { key, failures: 0, base_failure: None, indexed: None };
         let services = state.archived_services().into_iter();
         services.map(|key| (key.clone(), task(key))).collect()
     }
@@ -95,10 +90,7 @@ impl Duty for Archiver {
 
 impl Archiver {
     pub(crate) fn new(runner: &BackupRunner) -> Self {
-        Self {
-            runner: runner.clone(),
-            bases: Arc::new(Semaphore::new(1)),
-        }
+        Self { runner: runner.clone(), bases: Arc::new(Semaphore::new(1)) }
     }
 
     async fn reconcile(&self, task: &mut ArchivedService) -> AttemptOutcome {
@@ -112,9 +104,7 @@ impl Archiver {
         };
 
         let failure = outcome.err().map(|error| error.to_string());
-        task.failures = failure
-            .as_ref()
-            .map_or(0, |_| task.failures.saturating_add(1));
+        task.failures = failure.as_ref().map_or(0, |_| task.failures.saturating_add(1));
         if let Some(error) = &failure {
             tracing::info!(application = %key.0, service = %key.1, error, "could not archive the log of a database: trying again");
         }
@@ -161,10 +151,7 @@ impl Archiver {
         } else if failed.is_none_or(|(_, next)| *next <= Instant::now())
             && let Ok(_permit) = self.bases.try_acquire()
         {
-            let delay = INTERVAL
-                .get()
-                .saturating_mul(task.failures)
-                .min(BASE_DELAY_MAX);
+            let delay = INTERVAL.get().saturating_mul(task.failures).min(BASE_DELAY_MAX);
             let failure = self.begin_chain(key, &reader).await.err();
             task.base_failure = failure.map(|error| (error.to_string(), Instant::now() + delay));
         }
@@ -174,9 +161,7 @@ impl Archiver {
         }
         runner.write_index(key, &mut task.indexed).await?;
         match &task.base_failure {
-            Some((reason, _)) => Err(io::Error::other(format!(
-                "its base backup failed: {reason}"
-            ))),
+            Some((reason, _)) => Err(io::Error::other(format!("its base backup failed: {reason}"))),
             None => extended,
         }
     }
@@ -186,8 +171,7 @@ impl Archiver {
         let reports = self.runner.leader.local_reports().await.ok();
         let find = |state: &State| state.node_of_data(*application, service);
         let node = self.runner.context.read(find);
-        let load =
-            node.and_then(|(node, _)| Some(reports.as_ref()?.hearts.get(&node)?.report.load));
+        let load = node.and_then(|(node, _)| Some(reports.as_ref()?.hearts.get(&node)?.report.load));
         let (min, max) = WAITING_MEGABYTES;
         // Until a new leader has heard from the node: what PostgreSQL may use for its log anyway.
         let quarter = load.map_or(1 << 10, |load| (load.disk_available >> 20) / 4);
@@ -198,9 +182,7 @@ impl Archiver {
         let runner = &self.runner;
         runner.check_archive_space().await?;
         let (bytes, end) = reader.base().await?;
-        let mut base = runner
-            .store_file(key, compress(bytes), Timestamp(0))
-            .await?;
+        let mut base = runner.store_file(key, compress(bytes), Timestamp(0)).await?;
         let ended = async {
             let end = end.await.map_err(io::Error::other)?;
             // The previous chain recovers the times during the base backup.
@@ -217,14 +199,7 @@ impl Archiver {
                 return Err(error);
             }
         };
-        let chain = Chain {
-            major: reader.major,
-            database: reader.database.clone(),
-            files: vec![base],
-            unmerged: 0,
-        };
-        runner
-            .record_event(key, ArchiveEvent::Base { chain, head })
-            .await
+        let chain = Chain { major: reader.major, database: reader.database.clone(), files: vec![base], unmerged: 0 };
+        runner.record_event(key, ArchiveEvent::Base { chain, head }).await
     }
 }

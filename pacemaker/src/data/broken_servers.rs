@@ -25,48 +25,28 @@ const OBSERVATION_MAX: Duration = Duration::from_secs(120);
 impl BackupRunner {
     /// Sets the files of a managed server aside, if this order restores it and it keeps failing.
     pub(super) async fn empty_broken_server(&self, due: &DueBackup) -> io::Result<()> {
-        let command = EmptyServer {
-            application: due.application,
-            service: due.service.clone(),
-            order: due.order.order,
-        };
+        let command =
+            EmptyServer { application: due.application, service: due.service.clone(), order: due.order.order };
         // An earlier restore may still be giving the files back.
         if due.order.source().is_some() {
-            let has_ended = |state: &State| {
-                (!state.is_swapping_server(due.application, &due.service)).then_some(())
-            };
-            tokio::time::timeout(OBSERVATION_MAX, self.context.replica.wait_for(has_ended))
-                .await
-                .unwrap_or_default();
+            let has_ended = |state: &State| (!state.is_swapping_server(due.application, &due.service)).then_some(());
+            tokio::time::timeout(OBSERVATION_MAX, self.context.replica.wait_for(has_ended)).await.unwrap_or_default();
         }
         let files = self.context.read(|state| state.replaceable_files(&command));
         let Some((files, backup)) = files.zip(due.order.source()) else {
             return Ok(());
         };
-        let observed = tokio::time::timeout(
-            OBSERVATION_MAX,
-            self.lasting_failure(due, files.application),
-        );
+        let observed = tokio::time::timeout(OBSERVATION_MAX, self.lasting_failure(due, files.application));
         let Ok(Some(reason)) = observed.await else {
             return Ok(());
         };
         // On a full disk, an empty server would not work either.
-        self.check_capacity(&(due, &mut Vec::new()), backup, RestoreResource::Disk)
-            .await?;
-        self.log(
-            due,
-            &format!("starting an empty server, and keeping the old files for a week: {reason}"),
-        )
-        .await;
-        let directory = DueBackup {
-            application: files.application,
-            service: files.service,
-            order: due.order.clone(),
-        };
+        self.check_capacity(&(due, &mut Vec::new()), backup, RestoreResource::Disk).await?;
+        self.log(due, &format!("starting an empty server, and keeping the old files for a week: {reason}")).await;
+        let directory = DueBackup { application: files.application, service: files.service, order: due.order.clone() };
         let args = ["load", "--keep", &due.order.loaded_number().to_string()];
         let input = stream::iter([empty_files().map(Into::into)]).boxed();
-        self.run_task((&directory, &mut Vec::new()), &args, input)
-            .await?;
+        self.run_task((&directory, &mut Vec::new()), &args, input).await?;
         self.propose(Command::EmptyServer(command)).await
     }
 
@@ -76,18 +56,10 @@ impl BackupRunner {
         loop {
             let failure = match Transfer::new(due.application, &due.service, &self.context) {
                 Ok(transfer) => {
-                    let error = transfer
-                        .has_database()
-                        .await
-                        .and(transfer.admit().await)
-                        .err()?;
-                    (error.kind() != io::ErrorKind::TimedOut && is_reachable(&transfer).await)
-                        .then_some(error)
+                    let error = transfer.has_database().await.and(transfer.admit().await).err()?;
+                    (error.kind() != io::ErrorKind::TimedOut && is_reachable(&transfer).await).then_some(error)
                 }
-                Err(error) => self
-                    .context
-                    .read(|state| state.has_crashed(server))
-                    .then_some(error),
+                Err(error) => self.context.read(|state| state.has_crashed(server)).then_some(error),
             };
             failures += u32::from(failure.is_some());
             if failures == FAILURES_MAX {
@@ -103,9 +75,7 @@ async fn is_reachable(transfer: &Transfer) -> bool {
     let Ok([host, port, _]) = transfer.address() else {
         return false;
     };
-    TcpStream::connect((host, port.parse().unwrap_or_default()))
-        .await
-        .is_ok()
+    TcpStream::connect((host, port.parse().unwrap_or_default())).await.is_ok()
 }
 
 /// The files with which a server starts empty, as a tar archive.

@@ -14,9 +14,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
-use object_store::{
-    ClientOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig, WriteMultipart,
-};
+use object_store::{ClientOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig, WriteMultipart};
 use pacemaker_core::records::backups::Bucket;
 
 use crate::auth::sealing::Sealer;
@@ -47,9 +45,7 @@ pub(crate) struct Store {
 impl Store {
     /// Opens a bucket of the cluster's state. Each request may take up to `timeout`, including its repetitions.
     pub(crate) fn open(bucket: &Bucket, sealer: &Sealer, timeout: Duration) -> io::Result<Self> {
-        let secret = sealer
-            .open(SECRET, &bucket.secret.0)
-            .map_err(io::Error::other)?;
+        let secret = sealer.open(SECRET, &bucket.secret.0).map_err(io::Error::other)?;
         let access = buckets::Bucket {
             url: bucket.url.clone(),
             endpoint: bucket.endpoint.clone(),
@@ -62,13 +58,9 @@ impl Store {
 
     /// The same for a bucket whose key is at hand.
     pub(super) fn connect(bucket: &buckets::Bucket, timeout: Duration) -> io::Result<Self> {
-        let location = bucket
-            .url
-            .strip_prefix("s3://")
-            .filter(|location| !location.is_empty());
-        let location = location.ok_or_else(|| {
-            io::Error::other("its URL does not have the form `s3://BUCKET/PREFIX`")
-        })?;
+        let location = bucket.url.strip_prefix("s3://").filter(|location| !location.is_empty());
+        let location =
+            location.ok_or_else(|| io::Error::other("its URL does not have the form `s3://BUCKET/PREFIX`"))?;
         let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
@@ -76,13 +68,8 @@ impl Store {
             .with_access_key_id(&bucket.access_key)
             .with_secret_access_key(bucket.secret.reveal())
             // A database reads as fast as it can load, and the stream may take that long.
-            .with_retry(RetryConfig {
-                retry_timeout: timeout,
-                ..RetryConfig::default()
-            });
-        let mut options = ClientOptions::new()
-            .with_timeout_disabled()
-            .with_read_timeout(IDLE_TIMEOUT.min(timeout));
+            .with_retry(RetryConfig { retry_timeout: timeout, ..RetryConfig::default() });
+        let mut options = ClientOptions::new().with_timeout_disabled().with_read_timeout(IDLE_TIMEOUT.min(timeout));
         if let Some(endpoint) = &bucket.endpoint {
             let endpoint = parse_endpoint(endpoint).map_err(io::Error::other)?;
             let is_plain = endpoint.starts_with("http://");
@@ -90,10 +77,7 @@ impl Store {
             options = options.with_allow_http(is_plain);
         }
         let bucket = builder.with_client_options(options).build();
-        Ok(Self {
-            bucket: bucket.map_err(io_error)?,
-            prefix: Path::from(prefix),
-        })
+        Ok(Self { bucket: bucket.map_err(io_error)?, prefix: Path::from(prefix) })
     }
 
     fn object_path(&self, key: &str) -> Path {
@@ -112,11 +96,7 @@ impl Store {
 
     /// Creates or replaces a small object.
     pub(crate) async fn put_text(&self, key: &str, text: String) -> io::Result<()> {
-        self.bucket
-            .put(&self.object_path(key), text.into())
-            .await
-            .map(drop)
-            .map_err(io_error)
+        self.bucket.put(&self.object_path(key), text.into()).await.map(drop).map_err(io_error)
     }
 
     /// A small object; none if it does not exist. A key that may not list the bucket is denied access then.
@@ -135,11 +115,7 @@ impl Store {
         key: &str,
         mut bytes: impl Stream<Item = io::Result<Bytes>> + Unpin,
     ) -> io::Result<PackageReference> {
-        let upload = self
-            .bucket
-            .put_multipart(&self.object_path(key))
-            .await
-            .map_err(io_error)?;
+        let upload = self.bucket.put_multipart(&self.object_path(key)).await.map_err(io_error)?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
         let (mut hasher, mut size) = (Hasher::default(), 0);
         while let Some(chunk) = bytes.next().await {
@@ -148,10 +124,7 @@ impl Store {
                     hasher.update(&chunk);
                     size += chunk.len() as u64;
                     upload.put(chunk);
-                    upload
-                        .wait_for_capacity(PARTS_AT_ONCE)
-                        .await
-                        .map_err(io_error)
+                    upload.wait_for_capacity(PARTS_AT_ONCE).await.map_err(io_error)
                 }
                 Err(error) => Err(error),
             };
@@ -175,26 +148,20 @@ impl Store {
     ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
         let bytes = self.bytes(key).await?;
         let digest = content.digest.clone();
-        let checked = stream::try_unfold(
-            (bytes, Hasher::default()),
-            move |(mut bytes, mut hasher)| {
-                let digest = digest.clone();
-                async move {
-                    match bytes.next().await {
-                        Some(chunk) => {
-                            let chunk = chunk?;
-                            hasher.update(&chunk);
-                            Ok(Some((chunk, (bytes, hasher))))
-                        }
-                        None if hasher.finish() == digest => Ok(None),
-                        None => Err(io::Error::new(
-                            io::ErrorKind::InvalidData,
-                            "the backup is damaged in its bucket",
-                        )),
+        let checked = stream::try_unfold((bytes, Hasher::default()), move |(mut bytes, mut hasher)| {
+            let digest = digest.clone();
+            async move {
+                match bytes.next().await {
+                    Some(chunk) => {
+                        let chunk = chunk?;
+                        hasher.update(&chunk);
+                        Ok(Some((chunk, (bytes, hasher))))
                     }
+                    None if hasher.finish() == digest => Ok(None),
+                    None => Err(io::Error::new(io::ErrorKind::InvalidData, "the backup is damaged in its bucket")),
                 }
-            },
-        );
+            }
+        });
         Ok(checked.boxed())
     }
 
@@ -216,15 +183,8 @@ impl Store {
     }
 
     /// The bytes of an object, unchecked.
-    pub(crate) async fn bytes(
-        &self,
-        key: &str,
-    ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
-        let found = self
-            .bucket
-            .get(&self.object_path(key))
-            .await
-            .map_err(io_error)?;
+    pub(crate) async fn bytes(&self, key: &str) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+        let found = self.bucket.get(&self.object_path(key)).await.map_err(io_error)?;
         Ok(found.into_stream().map_err(io_error).boxed())
     }
 
@@ -247,30 +207,20 @@ impl Store {
         let found: Vec<_> = found.try_collect().await.map_err(io_error)?;
         let views = found.iter().filter_map(|object| {
             let key = object.location.prefix_match(&self.prefix)?;
-            Some(UnknownBackup {
-                object: key.collect::<Path>().to_string(),
-                at: time_of(object),
-                size: object.size,
-            })
+            Some(UnknownBackup { object: key.collect::<Path>().to_string(), at: time_of(object), size: object.size })
         });
         Ok(views.collect())
     }
 
     /// Reads a whole object, and fails unless it has the bytes that were written.
     pub(super) async fn verify(&self, key: &str, content: &PackageReference) -> io::Result<()> {
-        self.read(key, content)
-            .await?
-            .try_for_each(async |_| Ok(()))
-            .await
+        self.read(key, content).await?.try_for_each(async |_| Ok(())).await
     }
 }
 
 /// True if a read has failed because the object is missing or damaged, so that another attempt would fail too.
 pub(super) fn is_lost(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::NotFound | io::ErrorKind::InvalidData
-    )
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
 }
 
 fn time_of(object: &ObjectMeta) -> Timestamp {
@@ -278,10 +228,7 @@ fn time_of(object: &ObjectMeta) -> Timestamp {
     Timestamp(u64::try_from(written).unwrap_or_default())
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "the signature that `map_err` needs"
-)]
+#[expect(clippy::needless_pass_by_value, reason = "the signature that `map_err` needs")]
 fn io_error(error: object_store::Error) -> io::Error {
     let kind = match error {
         object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,

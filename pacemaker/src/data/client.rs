@@ -44,37 +44,15 @@ impl BackupRunner {
         let (task, flags) = task.split_at(1);
         let args = [&["service", "client"], task, &[service], flags].concat();
         let args = args.into_iter().map(str::to_owned);
-        let started = self.one_offs.run_client(
-            ClientRequest {
-                application,
-                purpose,
-            },
-            tried,
-            args.collect(),
-            input,
-        );
+        let started = self.one_offs.run_client(ClientRequest { application, purpose }, tried, args.collect(), input);
         started.await.map_err(not_started)
     }
 
     /// Starts `pm server` in the sandbox of a managed server.
-    pub(super) async fn server_command(
-        &self,
-        server: ApplicationId,
-        words: &[&str],
-    ) -> io::Result<RunningTask> {
-        let request = ClientRequest {
-            application: server,
-            purpose: ClientPurpose::Files,
-        };
-        let args = ["server"]
-            .iter()
-            .chain(words)
-            .map(ToString::to_string)
-            .collect();
-        let started = self
-            .one_offs
-            .run_client(request, &mut Vec::new(), args, stream::empty())
-            .await;
+    pub(super) async fn server_command(&self, server: ApplicationId, words: &[&str]) -> io::Result<RunningTask> {
+        let request = ClientRequest { application: server, purpose: ClientPurpose::Files };
+        let args = ["server"].iter().chain(words).map(ToString::to_string).collect();
+        let started = self.one_offs.run_client(request, &mut Vec::new(), args, stream::empty()).await;
         started.map_err(not_started)
     }
 
@@ -84,38 +62,27 @@ impl BackupRunner {
         (due, tried): Attempt<'_>,
         transfer: &Transfer,
     ) -> io::Result<RunningTask> {
-        let server = self
-            .context
-            .read(|state| state.postgres_server(due.application, &due.service));
+        let server = self.context.read(|state| state.postgres_server(due.application, &due.service));
         if let Some(server) = server
             && self.hearts_support(Feature::IndependentRestores).await
         {
             let [host, port, database] = transfer.address()?;
-            return self
-                .server_command(server, &["dump", &host, &port, &database])
-                .await;
+            return self.server_command(server, &["dump", &host, &port, &database]).await;
         }
         // On an offered server, its administrator may have locked the account on purpose.
         if transfer.is_managed() {
             transfer.admit().await?;
         }
-        self.client((due, tried), &["backup"], stream::empty())
-            .await
+        self.client((due, tried), &["backup"], stream::empty()).await
     }
 
     /// The server whose volume has the data of an order, if it runs from an image.
     pub(super) fn image_server(&self, due: &DueBackup) -> Option<ApplicationId> {
-        self.context
-            .read(|state| Some(state.image_server(due.application, &due.service)?.id))
+        self.context.read(|state| Some(state.image_server(due.application, &due.service)?.id))
     }
 
     /// Runs a task of the client, and returns the last part of its output.
-    pub(super) async fn run_task(
-        &self,
-        attempt: Attempt<'_>,
-        args: &[&str],
-        input: Content,
-    ) -> io::Result<Vec<u8>> {
+    pub(super) async fn run_task(&self, attempt: Attempt<'_>, args: &[&str], input: Content) -> io::Result<Vec<u8>> {
         let due = attempt.0;
         let outcome = self.client(attempt, args, input).await?.finish().await;
         result(&outcome.end, &outcome.errors)?;
@@ -146,11 +113,7 @@ impl BackupRunner {
         let (due, failures) = (attempt.0, attempt.1.len());
         let bytes = if backup.place == BackupLocation::Archive {
             self.replay(
-                &OrderRecovery {
-                    application: due.application,
-                    service: due.service.clone(),
-                    to: backup.at,
-                },
+                &OrderRecovery { application: due.application, service: due.service.clone(), to: backup.at },
                 failures,
             )
             .await?
@@ -163,12 +126,7 @@ impl BackupRunner {
     }
 
     /// Lets the client read the bytes of a backup.
-    pub(super) async fn feed(
-        &self,
-        attempt: Attempt<'_>,
-        args: &[&str],
-        bytes: Content,
-    ) -> io::Result<Vec<u8>> {
+    pub(super) async fn feed(&self, attempt: Attempt<'_>, args: &[&str], bytes: Content) -> io::Result<Vec<u8>> {
         let source = InputFailure::default();
         let outcome = self.run_task(attempt, args, source.watch(bytes)).await;
         source.explain("the backup", outcome)
@@ -197,33 +155,26 @@ impl InputFailure {
 
     /// The task's outcome, unless its `input` has failed.
     pub(super) fn explain<T>(&self, input: &str, outcome: io::Result<T>) -> io::Result<T> {
-        self.0.get().map_or(outcome, |reason| {
-            Err(io::Error::other(format!(
-                "could not read {input}: {reason}"
-            )))
-        })
+        self.0.get().map_or(outcome, |reason| Err(io::Error::other(format!("could not read {input}: {reason}"))))
     }
 }
 
 /// What a client writes; ends with an error if the client fails. `on_end` gets the last line of its standard error.
 pub(super) fn output(task: RunningTask, on_end: impl FnOnce(&str) + Send + 'static) -> Content {
-    let bytes = stream::try_unfold(
-        (task, Vec::new(), on_end),
-        |(mut task, mut errors, on_end)| async move {
-            loop {
-                match task.next().await {
-                    TaskEvent::Output(bytes) => {
-                        return Ok(Some((Bytes::from(bytes), (task, errors, on_end))));
-                    }
-                    TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
-                    TaskEvent::End(end) => {
-                        on_end(&last_line(&errors));
-                        return result(&end, &errors).map(|()| None);
-                    }
+    let bytes = stream::try_unfold((task, Vec::new(), on_end), |(mut task, mut errors, on_end)| async move {
+        loop {
+            match task.next().await {
+                TaskEvent::Output(bytes) => {
+                    return Ok(Some((Bytes::from(bytes), (task, errors, on_end))));
+                }
+                TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
+                TaskEvent::End(end) => {
+                    on_end(&last_line(&errors));
+                    return result(&end, &errors).map(|()| None);
                 }
             }
-        },
-    );
+        }
+    });
     bytes.boxed()
 }
 
@@ -239,9 +190,7 @@ pub(super) fn result(end: &RunEnd, output: &[u8]) -> io::Result<()> {
         return Ok(());
     }
     // Summaries show only the first line, so that must have the cause.
-    let text = String::from_utf8_lossy(output)
-        .trim()
-        .replace("error: could not use the service\n  why: ", "");
+    let text = String::from_utf8_lossy(output).trim().replace("error: could not use the service\n  why: ", "");
     let reason = match (&end.message, text.is_empty()) {
         (Some(message), _) => message.clone(),
         (None, false) => text,

@@ -39,11 +39,7 @@ impl Duty for DatabaseChecks {
         let failed = state.recently_failed(AFTER_FAILURE, wall_clock());
         let checks = state.sql_databases().map(|(application, service)| {
             let is_urgent = failed.contains(&application) || state.is_dropped(application, service);
-            let delay = if is_urgent {
-                SHORT_INTERVAL
-            } else {
-                INTERVAL.get()
-            };
+            let delay = if is_urgent { SHORT_INTERVAL } else { INTERVAL.get() };
             (application, service.clone(), delay)
         });
         checks.map(|check| (check.clone(), check)).collect()
@@ -62,8 +58,7 @@ impl DatabaseChecks {
     async fn check(&self, application: ApplicationId, service: &ServiceName) -> io::Result<()> {
         let (runner, context) = (&self.0, &self.0.context);
         let transfer = Transfer::new(application, service, context)?;
-        if let Some(last_order) =
-            context.read(|state| state.last_order_if_idle(application, service))
+        if let Some(last_order) = context.read(|state| state.last_order_if_idle(application, service))
             && runner.supports(Feature::IndependentRestores)
         {
             let is_dropped = !transfer.has_database().await?;
@@ -73,32 +68,16 @@ impl DatabaseChecks {
                 if let Err(error) = runner.archive_until(&key, context.replica.now()).await {
                     tracing::warn!(%application, %service, %error, "could not archive the last log of a dropped database");
                 }
-                let record = RecordDropped {
-                    application,
-                    service: key.1,
-                    last_order,
-                    is_dropped,
-                };
+                let record = RecordDropped { application, service: key.1, last_order, is_dropped };
                 runner.propose(Command::RecordDropped(record)).await?;
             }
         }
-        let server = context.read(|state| {
-            state
-                .applications()
-                .get(&application)?
-                .servers
-                .get(service)
-                .copied()
-        });
+        let server = context.read(|state| state.applications().get(&application)?.servers.get(service).copied());
         if let Some(server) = server
             && transfer.has_unwatched_statement().await?
         {
             let [_, port, _] = transfer.address()?;
-            let task = runner
-                .server_command(server, &["end-abandoned", &port])
-                .await?
-                .finish()
-                .await;
+            let task = runner.server_command(server, &["end-abandoned", &port]).await?.finish().await;
             result(&task.end, &task.errors)?;
         }
         Ok(())

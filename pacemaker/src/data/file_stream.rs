@@ -55,9 +55,7 @@ impl BackupRunner {
     ) -> Result<StreamReports, StreamFailure> {
         let at = |node| move |error| StreamFailure { node, error };
         let (connect, files) = oneshot::channel::<Content>();
-        let files = stream::once(files)
-            .filter_map(async |files| files.ok())
-            .flatten();
+        let files = stream::once(files).filter_map(async |files| files.ok()).flatten();
         let (source, bytes) = (InputFailure::default(), Arc::new(AtomicUsize::new(0)));
         let counter = Arc::clone(&bytes);
         let files = files.inspect_ok(move |chunk| {
@@ -67,8 +65,7 @@ impl BackupRunner {
         let mut receiver = receiver.await.map_err(at(ends.to))?;
         let (begin_last_pass, has_begun) = oneshot::channel::<()>();
         let (report, mut reported) = oneshot::channel();
-        let (mut start, mut begin_last_pass) =
-            (Some((connect, has_begun, report)), Some(begin_last_pass));
+        let (mut start, mut begin_last_pass) = (Some((connect, has_begun, report)), Some(begin_last_pass));
         let mut errors = Vec::new();
         let end = loop {
             let line = match receiver.next().await {
@@ -81,8 +78,7 @@ impl BackupRunner {
                 TaskEvent::End(end) => break end,
             };
             if let Some((connect, has_begun, report)) = start.take() {
-                let rest = stream::once(has_begun)
-                    .filter_map(async |sent| Some(Err(io::Error::other(sent.err()?))));
+                let rest = stream::once(has_begun).filter_map(async |sent| Some(Err(io::Error::other(sent.err()?))));
                 let input = stream::iter([Ok(Bytes::from(line))]).chain(rest);
                 let sender = self.files_client(ends, ends.from, send, input).await;
                 let on_end = |line: &str| report.send(line.to_owned()).unwrap_or_default();
@@ -106,9 +102,7 @@ impl BackupRunner {
 
     /// Runs a task without input on the target of a stream.
     pub(super) async fn run_on_target(&self, ends: FileStream, task: &str) -> io::Result<()> {
-        let client = self
-            .files_client(ends, ends.to, &[task], stream::empty())
-            .await?;
+        let client = self.files_client(ends, ends.to, &[task], stream::empty()).await?;
         let outcome = client.finish().await;
         result(&outcome.end, &outcome.errors)
     }
@@ -120,17 +114,11 @@ impl BackupRunner {
         task: &[&str],
         input: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> io::Result<RunningTask> {
-        let request = ClientRequest {
-            application: ends.application,
-            purpose: ClientPurpose::FilesOn(node),
-        };
+        let request = ClientRequest { application: ends.application, purpose: ClientPurpose::FilesOn(node) };
         let copy = ends.copy.to_string();
         let args = [&["service", "client"], task, &["--with", &copy]].concat();
         let (args, mut tried) = (args.into_iter().map(str::to_owned).collect(), Vec::new());
-        let started = self
-            .one_offs
-            .run_client(request, &mut tried, args, input)
-            .await;
+        let started = self.one_offs.run_client(request, &mut tried, args, input).await;
         started.map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error.to_string()))
     }
 }

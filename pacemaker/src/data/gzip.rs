@@ -30,15 +30,8 @@ pub(super) async fn peek_dump(content: Content) -> (String, Content) {
     }
     let mut text = Vec::new();
     // This fails where the part ends.
-    MultiGzDecoder::new(&packed[..])
-        .take(HEAD_BYTES.1)
-        .read_to_end(&mut text)
-        .unwrap_or_default();
-    let head = String::from_utf8_lossy(&text)
-        .split("\nCOPY ")
-        .next()
-        .unwrap_or_default()
-        .to_owned();
+    MultiGzDecoder::new(&packed[..]).take(HEAD_BYTES.1).read_to_end(&mut text).unwrap_or_default();
+    let head = String::from_utf8_lossy(&text).split("\nCOPY ").next().unwrap_or_default().to_owned();
     (head, stream::iter(chunks).chain(content).boxed())
 }
 
@@ -70,10 +63,7 @@ pub(super) async fn ensure_compressed(mut content: Content) -> io::Result<Conten
         prefix.extend_from_slice(&chunk);
     }
     if prefix.is_empty() {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidInput,
-            "the file is empty",
-        ));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the file is empty"));
     }
     let is_gzip = prefix.starts_with(MAGIC);
     let content = stream::iter([Ok(prefix.into())]).chain(content).boxed();
@@ -91,9 +81,7 @@ impl Trailer {
         let bytes = bytes.inspect_ok(move |chunk| {
             let last = &chunk[chunk.len().saturating_sub(4)..];
             let known = seen.load(Ordering::Relaxed);
-            let known = last
-                .iter()
-                .fold(known, |known, byte| known >> 8 | u32::from(*byte) << 24);
+            let known = last.iter().fold(known, |known, byte| known >> 8 | u32::from(*byte) << 24);
             seen.store(known, Ordering::Relaxed);
         });
         (bytes.boxed(), Self(trailer))
@@ -119,10 +107,7 @@ mod tests {
         encoder.write_all(&[7; 100_000]).unwrap();
         let compressed = encoder.finish().unwrap();
         for length in [1, 3, compressed.len()] {
-            let chunks: Vec<_> = compressed
-                .chunks(length)
-                .map(|chunk| Ok(Bytes::copy_from_slice(chunk)))
-                .collect();
+            let chunks: Vec<_> = compressed.chunks(length).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
             let (bytes, trailer) = Trailer::of(stream::iter(chunks).boxed());
 
             bytes.try_collect::<Vec<Bytes>>().await.unwrap();

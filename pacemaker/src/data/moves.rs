@@ -29,11 +29,7 @@ const DELAY: Duration = Duration::from_millis(500);
 
 impl BackupRunner {
     /// Takes the next step of a move.
-    pub(super) async fn move_files(
-        &self,
-        attempt: Attempt<'_>,
-        moves: Move,
-    ) -> io::Result<Option<StoredObject>> {
+    pub(super) async fn move_files(&self, attempt: Attempt<'_>, moves: Move) -> io::Result<Option<StoredObject>> {
         let due = attempt.0;
         if moves.has_arrived {
             let mut arrival = self.await_arrival(due.application).await;
@@ -54,25 +50,19 @@ impl BackupRunner {
         // Programs of protocol version 3 pack all files while the application is stopped, and store them like a backup.
         self.switch(due).await?;
         if let Some(packed) = due.order.source() {
-            return self
-                .feed_backup(attempt, &["unpack"], packed)
-                .await
-                .map(|_| None);
+            return self.feed_backup(attempt, &["unpack"], packed).await.map(|_| None);
         }
         let packing = self.client(attempt, &["pack"], stream::empty()).await?;
         self.store(due, output(packing, |_| ())).await.map(Some)
     }
 
     async fn can_stream(&self, moves: Move) -> io::Result<bool> {
-        let reports = self
-            .leader
-            .local_reports()
-            .await
-            .map_err(io::Error::other)?;
+        let reports = self.leader.local_reports().await.map_err(io::Error::other)?;
         let is_new = |node| {
-            let heart = reports.hearts.get(&node).ok_or_else(|| {
-                io::Error::other(format!("node {node} has not reported to this leader"))
-            })?;
+            let heart = reports
+                .hearts
+                .get(&node)
+                .ok_or_else(|| io::Error::other(format!("node {node} has not reported to this leader")))?;
             io::Result::Ok(heart.report.protocol.supports(Feature::LiveMoves))
         };
         Ok(self.supports(Feature::LiveMoves) && is_new(moves.from)? && is_new(moves.to)?)
@@ -81,14 +71,9 @@ impl BackupRunner {
     /// Copies the files while the application runs, stops it, and copies the rest.
     async fn stream_move(&self, due: &DueBackup, moves: Move) -> io::Result<()> {
         // An earlier attempt may have stopped the application.
-        self.propose(Command::RecordLoaded(RecordLoaded {
-            is_undone: true,
-            ..RecordLoaded::of(due)
-        }))
-        .await?;
+        self.propose(Command::RecordLoaded(RecordLoaded { is_undone: true, ..RecordLoaded::of(due) })).await?;
         let tasks: [&[&str]; 2] = [&["send"], &["receive"]];
-        self.stream_files(ends_of(due, moves), tasks, Some(self.switch(due)))
-            .await?;
+        self.stream_files(ends_of(due, moves), tasks, Some(self.switch(due))).await?;
         Ok(())
     }
 
@@ -96,15 +81,8 @@ impl BackupRunner {
     async fn take_over(&self, due: &DueBackup, moves: Move) -> io::Result<()> {
         let index = self.context.read(State::applied);
         loop {
-            let reports = self
-                .leader
-                .local_reports()
-                .await
-                .map_err(io::Error::other)?;
-            if self
-                .context
-                .read(|state| state.has_reached_all_nodes(index, &reports))
-            {
+            let reports = self.leader.local_reports().await.map_err(io::Error::other)?;
+            if self.context.read(|state| state.has_reached_all_nodes(index, &reports)) {
                 return self.run_on_target(ends_of(due, moves), "take-over").await;
             }
             host::delay(DELAY).await;
@@ -122,45 +100,27 @@ impl BackupRunner {
 
     /// Deletes the incomplete copy on the target of a move that has ended. A receiver without input does that, and fails.
     pub(super) async fn abandon_move(&self, due: &DueBackup) {
-        if let Some(moves) = due
-            .order
-            .moves()
-            .filter(|moves| !moves.has_arrived && moves.standby.is_none())
-        {
+        if let Some(moves) = due.order.moves().filter(|moves| !moves.has_arrived && moves.standby.is_none()) {
             let outcome = self.run_on_target(ends_of(due, moves), "receive").await;
             tracing::debug!(application = %due.application, ?outcome, "gave up a move");
         }
     }
 
     /// The best node for the files of an application that is not among `tried`, and whose programs can read them.
-    pub(super) async fn node_for_files(
-        &self,
-        id: ApplicationId,
-        tried: &[NodeId],
-    ) -> Option<NodeId> {
+    pub(super) async fn node_for_files(&self, id: ApplicationId, tried: &[NodeId]) -> Option<NodeId> {
         let reports = self.leader.local_reports().await.ok()?;
-        let served = self
-            .context
-            .read(|state| state.applications().get(&id)?.serves.clone());
+        let served = self.context.read(|state| state.applications().get(&id)?.serves.clone());
         // A server that is not running cannot tell its version.
         let version = match &served {
-            Some(one) => services::version(one.application, &one.service, &self.context)
-                .await
-                .ok(),
+            Some(one) => services::version(one.application, &one.service, &self.context).await.ok(),
             None => None,
         };
         self.context.read(|state| {
             state.nodes_for_files(id).into_iter().find(|node| {
                 let heart = reports.hearts.get(node);
-                let can_read =
-                    served
-                        .as_ref()
-                        .zip(version.as_ref())
-                        .is_none_or(|(one, version)| {
-                            state
-                                .check_version(one.application, &one.service, *node, version)
-                                .is_ok()
-                        });
+                let can_read = served.as_ref().zip(version.as_ref()).is_none_or(|(one, version)| {
+                    state.check_version(one.application, &one.service, *node, version).is_ok()
+                });
                 can_read
                     && !tried.contains(node)
                     && heart.is_some_and(|heart| heart.report.protocol.supports(Feature::LiveMoves))
@@ -183,9 +143,7 @@ impl BackupRunner {
         };
         let until = Instant::now() + TIMEOUT;
         let context = self.context.clone();
-        while let Err(error) =
-            services::version(serves.application, &serves.service, &context).await
-        {
+        while let Err(error) = services::version(serves.application, &serves.service, &context).await {
             if Instant::now() > until {
                 let reason = format!("its server runs there, but does not answer: {error}");
                 return Err(io::Error::other(reason));

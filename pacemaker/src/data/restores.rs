@@ -37,10 +37,7 @@ pub(super) enum RestoreResource {
 
 impl BackupRunner {
     /// Makes a backup or an import live. Returns where the replaced data is kept, if there was any.
-    pub(super) async fn restore(
-        &self,
-        (due, tried): Attempt<'_>,
-    ) -> io::Result<Option<StoredObject>> {
+    pub(super) async fn restore(&self, (due, tried): Attempt<'_>) -> io::Result<Option<StoredObject>> {
         let (mut keep, backup) = (due.order.order, due.order.source());
         let transfer = Transfer::new(due.application, &due.service, &self.context)?;
         let keeps_replaced = self.supports(Feature::ReplacedData);
@@ -69,9 +66,7 @@ impl BackupRunner {
                     (SideDatabase::Loaded(order), false)
                 }
                 BackupLocation::Beside { order, is_part } => (SideDatabase::Kept(order), is_part),
-                BackupLocation::Pacemakers
-                | BackupLocation::Bucket { .. }
-                | BackupLocation::Archive => {
+                BackupLocation::Pacemakers | BackupLocation::Bucket { .. } | BackupLocation::Archive => {
                     self.load((due, tried), &transfer, backup).await?;
                     (SideDatabase::Loaded(keep), false)
                 }
@@ -79,11 +74,7 @@ impl BackupRunner {
             (None, Some(number)) => (SideDatabase::Loaded(number), true),
             (None, None) => return Ok(None),
         };
-        let swap = Swap {
-            from,
-            keep,
-            is_part,
-        };
+        let swap = Swap { from, keep, is_part };
         self.switch(due).await?;
         let size = transfer.swap(swap).await?;
         if !keeps_replaced {
@@ -104,16 +95,10 @@ impl BackupRunner {
     }
 
     /// Loads a backup next to the live data, unless an earlier attempt has done so.
-    pub(super) async fn load(
-        &self,
-        attempt: Attempt<'_>,
-        transfer: &Transfer,
-        backup: &Backup,
-    ) -> io::Result<()> {
+    pub(super) async fn load(&self, attempt: Attempt<'_>, transfer: &Transfer, backup: &Backup) -> io::Result<()> {
         let number = attempt.0.order.order;
         if !transfer.has_client() {
-            self.check_capacity(&attempt, backup, RestoreResource::Memory)
-                .await?;
+            self.check_capacity(&attempt, backup, RestoreResource::Memory).await?;
             let bytes = self.read(backup).await?;
             let target = match backup.occasion {
                 Some(BackupReason::Upload) => ImportTarget::Uploaded(number),
@@ -122,60 +107,41 @@ impl BackupRunner {
             return transfer.import(bytes, target).await;
         }
         if transfer.is_directory() {
-            self.check_capacity(&attempt, backup, RestoreResource::Disk)
-                .await?;
+            self.check_capacity(&attempt, backup, RestoreResource::Disk).await?;
             let args = ["load", "--keep", &number.to_string()];
             return self.feed_backup(attempt, &args, backup).await.map(|_| ());
         }
         if self.is_loaded(attempt.0) {
             return Ok(());
         }
-        let Some((database, bytes)) = self.prepare_database(&attempt, transfer, backup).await?
-        else {
+        let Some((database, bytes)) = self.prepare_database(&attempt, transfer, backup).await? else {
             return Ok(());
         };
-        self.check_capacity(&attempt, backup, RestoreResource::Disk)
-            .await?;
-        self.feed(attempt, &["restore", "--database", &database], bytes)
-            .await
-            .map(|_| ())
+        self.check_capacity(&attempt, backup, RestoreResource::Disk).await?;
+        self.feed(attempt, &["restore", "--database", &database], bytes).await.map(|_| ())
     }
 
     /// The client inside the application unpacks the files and swaps them. It prints the size of the replaced files
     /// that it keeps.
-    async fn restore_directory(
-        &self,
-        (due, tried): Attempt<'_>,
-        backup: &Backup,
-    ) -> io::Result<Option<StoredObject>> {
+    async fn restore_directory(&self, (due, tried): Attempt<'_>, backup: &Backup) -> io::Result<Option<StoredObject>> {
         let keep = due.order.order;
-        let loaded = if let BackupLocation::Beside { order, .. } = backup.place {
-            order
-        } else {
-            due.order.loaded_number()
-        };
+        let loaded =
+            if let BackupLocation::Beside { order, .. } = backup.place { order } else { due.order.loaded_number() };
         let (number, loaded) = (keep.to_string(), loaded.to_string());
         let replaced = |output: Vec<u8>| {
             let size = String::from_utf8_lossy(&output).trim().parse().ok();
             size.map(|size| replaced_object(size, keep, false))
         };
         if backup.is_stored() && !self.is_loaded(due) {
-            self.check_capacity(&(due, tried), backup, RestoreResource::Disk)
-                .await?;
+            self.check_capacity(&(due, tried), backup, RestoreResource::Disk).await?;
             if !self.supports(Feature::DataJobs) {
-                return self
-                    .feed_backup((due, tried), &["restore", "--keep", &number], backup)
-                    .await
-                    .map(replaced);
+                return self.feed_backup((due, tried), &["restore", "--keep", &number], backup).await.map(replaced);
             }
-            self.feed_backup((due, tried), &["load", "--keep", &loaded], backup)
-                .await?;
+            self.feed_backup((due, tried), &["load", "--keep", &loaded], backup).await?;
         }
         self.switch(due).await?;
         let args = ["swap", "--with", &loaded, "--keep", &number];
-        self.run_task((due, tried), &args, stream::empty().boxed())
-            .await
-            .map(replaced)
+        self.run_task((due, tried), &args, stream::empty().boxed()).await.map(replaced)
     }
 
     /// True if an earlier attempt has loaded all data.
@@ -202,9 +168,7 @@ impl BackupRunner {
             return Ok(());
         };
         let (free, label) = match resource {
-            RestoreResource::Disk | RestoreResource::DiskForTest => {
-                (load.disk_available, "disk space")
-            }
+            RestoreResource::Disk | RestoreResource::DiskForTest => (load.disk_available, "disk space"),
             RestoreResource::Memory => (load.memory_available, "memory"),
         };
         let size = backup.restored_size.unwrap_or(backup.content.size);
@@ -226,11 +190,7 @@ impl BackupRunner {
 
     /// The load and the name of the machine that has a service's data. Nothing is known about those of servers that an
     /// administrator offers.
-    pub(super) async fn machine_of(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<(Load, String)> {
+    pub(super) async fn machine_of(&self, application: ApplicationId, service: &ServiceName) -> Option<(Load, String)> {
         let reports = self.leader.local_reports().await.ok()?;
         let find = |state: &State| state.node_of_data(application, service);
         let (node, name) = self.context.read(find)?;

@@ -47,22 +47,10 @@ impl Duty for FileStandbys {
     type Task = Rounds;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Rounds)> {
-        let all = state
-            .applications()
-            .values()
-            .filter(|one| one.file_standby.is_wanted);
+        let all = state.applications().values().filter(|one| one.file_standby.is_wanted);
         let active = all.filter(|one| state.active_standby(one.id).is_some());
         active
-            .map(|one| {
-                (
-                    one.id,
-                    Rounds {
-                        application: one.id,
-                        failures: 0,
-                        freezes: FreezeBudget::default(),
-                    },
-                )
-            })
+            .map(|one| (one.id, Rounds { application: one.id, failures: 0, freezes: FreezeBudget::default() }))
             .collect()
     }
 
@@ -80,19 +68,12 @@ impl Duty for FileStandbys {
                 Err(reason) => (FileStandbyStep::Failed(reason), Duration::ZERO),
             };
             let is_known = |state: &State| {
-                let trouble = state
-                    .active_standby(id)
-                    .and_then(|(_, one)| one.trouble.clone());
+                let trouble = state.active_standby(id).and_then(|(_, one)| one.trouble.clone());
                 trouble.map(FileStandbyStep::Failed).as_ref() == Some(&step)
             };
             if !replica.read(is_known) {
                 let application = id;
-                self.0
-                    .note(Command::StepFileStandby(StepFileStandby {
-                        application,
-                        step,
-                    }))
-                    .await;
+                self.0.note(Command::StepFileStandby(StepFileStandby { application, step })).await;
             }
             let rest = rounds.freezes.spend(frozen, INTERVAL);
             tokio::time::sleep_until(started + rest).await;
@@ -107,25 +88,13 @@ impl Duty for FileStandbys {
 
 impl FileStandbys {
     /// Copies the changes. Returns the step that records it, and for how long the application was frozen.
-    async fn round(
-        &self,
-        rounds: &mut Rounds,
-        from: NodeId,
-        copy: NodeCopy,
-    ) -> (FileStandbyStep, Duration) {
+    async fn round(&self, rounds: &mut Rounds, from: NodeId, copy: NodeCopy) -> (FileStandbyStep, Duration) {
         let (runner, replica) = (&self.0, &self.0.context.replica);
         let started = Instant::now();
-        let ends = FileStream {
-            application: rounds.application,
-            from,
-            to: copy.node,
-            copy: copy.number,
-        };
+        let ends = FileStream { application: rounds.application, from, to: copy.node, copy: copy.number };
         let stream = with_permit(&runner.permits.rounds, async {
             let began = replica.now();
-            let reports = runner
-                .stream_files(ends, [&["send-round"], &["receive-round"]], AT_ONCE)
-                .await?;
+            let reports = runner.stream_files(ends, [&["send-round"], &["receive-round"]], AT_ONCE).await?;
             let frozen_ms = reports.sender.parse().unwrap_or_default();
             let (application, took_ms) = (ends.application, replica.now().since(began).0);
             tracing::debug!(%application, took_ms, frozen_ms, bytes = reports.bytes, "copied the changes of files to their standby");
@@ -151,10 +120,7 @@ impl FileStandbys {
                     io::ErrorKind::NotConnected | io::ErrorKind::Interrupted => Duration::ZERO,
                     _ => started.elapsed().min(FREEZE_LIMIT),
                 };
-                (
-                    FileStandbyStep::Failed(io::Error::from(failure).to_string()),
-                    frozen,
-                )
+                (FileStandbyStep::Failed(io::Error::from(failure).to_string()), frozen)
             }
         }
     }
@@ -165,10 +131,7 @@ impl FileStandbys {
         let target = |state: &State| state.active_standby(application)?.1.target;
         let present = runner.context.read(target);
         let is_unfit = present.is_none_or(|copy| {
-            rounds.failures >= FAILURES_MAX
-                || runner
-                    .context
-                    .read(|state| state.is_being_emptied(copy.node))
+            rounds.failures >= FAILURES_MAX || runner.context.read(|state| state.is_being_emptied(copy.node))
         });
         let tried = Vec::from_iter(present.map(|copy| copy.node));
         if is_unfit && let Some(node) = runner.node_for_files(application, &tried).await {
@@ -204,36 +167,19 @@ impl Duty for Rescues {
             return AttemptOutcome::Done;
         };
         let rescue = async {
-            let ends = FileStream {
-                application,
-                from,
-                to,
-                copy: TEMPORARY_COPY,
-            };
+            let ends = FileStream { application, from, to, copy: TEMPORARY_COPY };
             let number = number.to_string();
             // A heart that is too old for `--also` refuses it, so nothing is forgotten until it is upgraded.
             let earlier = replica.read(|state| state.files_left_on(application, from));
-            let earlier: Vec<String> = earlier
-                .iter()
-                .map(|number| format!("--also={number}"))
-                .collect();
+            let earlier: Vec<String> = earlier.iter().map(|number| format!("--also={number}")).collect();
             let [send, receive] = ["send", "receive"].map(|task| {
                 let arguments = [task, "--keep", &number].into_iter();
                 Vec::from_iter(arguments.chain(earlier.iter().map(String::as_str)))
             });
-            let reports = runner
-                .stream_files(ends, [&send, &receive], AT_ONCE)
-                .await?;
+            let reports = runner.stream_files(ends, [&send, &receive], AT_ONCE).await?;
             let sizes = serde_json::from_str(&reports.receiver)?;
-            let command = Command::RecordRescue(RecordRescue {
-                application,
-                from,
-                to,
-                sizes,
-            });
-            propose_as_platform(&runner.proposer, command)
-                .await
-                .map_err(io::Error::other)
+            let command = Command::RecordRescue(RecordRescue { application, from, to, sizes });
+            propose_as_platform(&runner.proposer, command).await.map_err(io::Error::other)
         };
         let outcome = tokio::select! {
             biased;

@@ -42,12 +42,7 @@ impl Duty for Upgrades {
     fn due(&mut self, state: &State) -> Vec<(Self::Key, PendingStep)> {
         let steps = state.applications().values().filter_map(|server| {
             let (serves, upgrade) = server.serves.as_ref().zip(server.upgrade.as_deref())?;
-            let pending = PendingStep {
-                server: server.id,
-                serves: serves.clone(),
-                upgrade: upgrade.clone(),
-                tries: 0,
-            };
+            let pending = PendingStep { server: server.id, serves: serves.clone(), upgrade: upgrade.clone(), tries: 0 };
             Some(((server.id, upgrade.order, upgrade.step), pending))
         });
         steps.collect()
@@ -76,12 +71,7 @@ impl Duty for Upgrades {
             }
             Err(error) => UpgradeOutcome::Failed(error.to_string()),
         };
-        let command = RecordUpgrade {
-            server,
-            order: upgrade.order,
-            step: upgrade.step,
-            outcome,
-        };
+        let command = RecordUpgrade { server, order: upgrade.order, step: upgrade.step, outcome };
         self.0.note(Command::RecordUpgrade(command)).await;
         AttemptOutcome::Done
     }
@@ -129,14 +119,8 @@ impl BackupRunner {
                     self.archive_until(&key, point).await?;
                 }
                 let output = match upgrade.fetches {
-                    Some(major) => {
-                        self.server_task(server, "check-to", &[major.into()])
-                            .await?
-                    }
-                    None => {
-                        self.server_task(server, "check", upgrade.undoes.as_slice())
-                            .await?
-                    }
+                    Some(major) => self.server_task(server, "check-to", &[major.into()]).await?,
+                    None => self.server_task(server, "check", upgrade.undoes.as_slice()).await?,
                 };
                 let (from, to) = output.split_once(' ').unwrap_or_default();
                 let (from, to) = (major(from)?, major(to)?);
@@ -146,14 +130,10 @@ impl BackupRunner {
                 replica.wait_for(is_idle).await;
                 Ok(UpgradeOutcome::Done)
             }
-            UpgradeStep::Fetch => Ok(replica
-                .wait_for(|state| state.outcome_of_fetch(server))
-                .await),
+            UpgradeStep::Fetch => Ok(replica.wait_for(|state| state.outcome_of_fetch(server)).await),
             // The duty that watches standbys takes these steps, as long as there is a standby.
             UpgradeStep::Roll(_) => {
-                replica
-                    .wait_for(|state| state.standby_node(server).is_none().then_some(()))
-                    .await;
+                replica.wait_for(|state| state.standby_node(server).is_none().then_some(())).await;
                 Ok(UpgradeOutcome::Failed("its standby was removed".to_owned()))
             }
             UpgradeStep::Switch => {
@@ -177,26 +157,14 @@ impl BackupRunner {
 
     /// Runs a task in a server's sandbox, and returns its output. If the task itself reports a failure, the error has
     /// the kind `InvalidData`.
-    async fn server_task(
-        &self,
-        server: ApplicationId,
-        task: &str,
-        numbers: &[u64],
-    ) -> io::Result<String> {
+    async fn server_task(&self, server: ApplicationId, task: &str, numbers: &[u64]) -> io::Result<String> {
         let numbers: Vec<String> = numbers.iter().map(u64::to_string).collect();
-        let words = Vec::from_iter(
-            ["task", task]
-                .into_iter()
-                .chain(numbers.iter().map(String::as_str)),
-        );
+        let words = Vec::from_iter(["task", task].into_iter().chain(numbers.iter().map(String::as_str)));
         let outcome = self.server_command(server, &words).await?.finish().await;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         match (outcome.end.code, outcome.end.message) {
             (Some(0), _) => Ok(text(&outcome.output)),
-            (Some(TASK_FAILED), _) => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                text(&outcome.errors),
-            )),
+            (Some(TASK_FAILED), _) => Err(io::Error::new(io::ErrorKind::InvalidData, text(&outcome.errors))),
             (_, Some(message)) => Err(io::Error::other(message)),
             (_, None) => Err(io::Error::other("its process was killed")),
         }

@@ -36,11 +36,7 @@ pub(crate) struct BackupPermits {
 
 impl Default for BackupPermits {
     fn default() -> Self {
-        Self {
-            backups: Semaphore::new(2),
-            restores: Semaphore::new(4),
-            rounds: Semaphore::new(8),
-        }
+        Self { backups: Semaphore::new(2), restores: Semaphore::new(4), rounds: Semaphore::new(8) }
     }
 }
 
@@ -60,20 +56,12 @@ impl BackupRunner {
     pub(super) async fn ready(&self, due: &DueBackup) -> io::Result<()> {
         let replica = &self.context.replica;
         let is_restore = due.order.loads_backup();
-        replica
-            .wait_for(|state| (is_restore || !state.waits_for_set(due)).then_some(()))
-            .await;
+        replica.wait_for(|state| (is_restore || !state.waits_for_set(due)).then_some(())).await;
         let cleared = replica.wait_for(|state| state.blocker_of(due).is_none().then_some(()));
-        let timeout = if is_restore {
-            RESTORE_TIMEOUT
-        } else {
-            OTHER_TIMEOUT
-        };
+        let timeout = if is_restore { RESTORE_TIMEOUT } else { OTHER_TIMEOUT };
         tokio::time::timeout(timeout, cleared).await.or_else(|_| {
             let blocker = replica.read(|state| state.blocker_of(due));
-            blocker.map_or(Ok(()), |reason| {
-                Err(io::Error::new(io::ErrorKind::TimedOut, reason))
-            })
+            blocker.map_or(Ok(()), |reason| Err(io::Error::new(io::ErrorKind::TimedOut, reason)))
         })
     }
 
@@ -83,23 +71,15 @@ impl BackupRunner {
         let replica = &self.context.replica;
         let mut holds = due.order.moves().is_some();
         if self.supports(Feature::DataJobs) {
-            self.propose(Command::RecordLoaded(RecordLoaded::of(due)))
-                .await?;
+            self.propose(Command::RecordLoaded(RecordLoaded::of(due))).await?;
             let stage = |state: &State| {
-                state
-                    .pending_order(application, service, order)
-                    .filter(|one| one.is_switching())?
-                    .stage
+                state.pending_order(application, service, order).filter(|one| one.is_switching())?.stage
             };
             holds = replica.wait_for(stage).await == OrderStage::Holding;
         }
         if holds {
             let node = replica.read(|state| state.applications().get(&application)?.data_node);
-            self.await_stopped(
-                application,
-                due.order.moves().map(|moves| moves.from).or(node),
-            )
-            .await?;
+            self.await_stopped(application, due.order.moves().map(|moves| moves.from).or(node)).await?;
         }
         if let Some(server) = self.image_server(due) {
             let node = replica.read(|state| state.applications().get(&server)?.data_node);
@@ -109,11 +89,7 @@ impl BackupRunner {
     }
 
     /// Resolves when no process of an application is running. If its node does not answer, this cannot be known.
-    pub(super) async fn await_stopped(
-        &self,
-        application: ApplicationId,
-        node: Option<NodeId>,
-    ) -> io::Result<()> {
+    pub(super) async fn await_stopped(&self, application: ApplicationId, node: Option<NodeId>) -> io::Result<()> {
         let check = |state: &State| {
             if state.is_stopped(application) {
                 return Some(Ok(()));
@@ -144,9 +120,7 @@ impl Duty for JobProgress {
         let progress = |state: &State| state.progress_of(*job);
         if let Some(line) = self.replica.read(progress) {
             self.logs.add_line(*job, &format!("{line}\n")).await;
-            self.replica
-                .wait_for(|state| (progress(state).as_ref() != Some(&line)).then_some(()))
-                .await;
+            self.replica.wait_for(|state| (progress(state).as_ref() != Some(&line)).then_some(())).await;
         }
         AttemptOutcome::Done
     }

@@ -31,11 +31,7 @@ impl Duty for AddressRecordDuty {
     type Task = (AddressChange, u32);
 
     fn due(&mut self, state: &State) -> Vec<((), Self::Task)> {
-        state
-            .due_address_change()
-            .map(|change| ((), (change, 0)))
-            .into_iter()
-            .collect()
+        state.due_address_change().map(|change| ((), (change, 0))).into_iter().collect()
     }
 
     async fn attempt(&self, (change, attempts): &mut Self::Task) -> AttemptOutcome {
@@ -47,20 +43,12 @@ impl Duty for AddressRecordDuty {
             return AttemptOutcome::RetryAfter(REMOVAL_DELAY);
         }
         let failure = self.send(change).await.err().map(|error| error.to_string());
-        let record = RecordAddressChange {
-            change: change.clone(),
-            failure: failure.clone(),
-        };
-        let recorded =
-            propose_as_platform(&self.proposer, Command::RecordAddressChange(record)).await;
+        let record = RecordAddressChange { change: change.clone(), failure: failure.clone() };
+        let recorded = propose_as_platform(&self.proposer, Command::RecordAddressChange(record)).await;
         let Some(reason) = failure.or_else(|| recorded.err()) else {
             return AttemptOutcome::Done;
         };
-        tracing::warn!(
-            ?change,
-            reason,
-            "could not change an address record: trying again"
-        );
+        tracing::warn!(?change, reason, "could not change an address record: trying again");
         AttemptOutcome::RetryAfter(BACKOFF.wait_after(*attempts))
     }
 }
@@ -68,17 +56,11 @@ impl Duty for AddressRecordDuty {
 impl AddressRecordDuty {
     async fn send(&self, change: &AddressChange) -> io::Result<()> {
         let zone = self.context.read(|state| {
-            let (name, zone) = state
-                .dns_zone_of(&change.name)
-                .ok_or_else(|| io::Error::other("its DNS provider was removed"))?;
+            let (name, zone) =
+                state.dns_zone_of(&change.name).ok_or_else(|| io::Error::other("its DNS provider was removed"))?;
             Zone::open(name, zone, &self.context.sealer)
         })?;
-        let kind = if change.is_wanted {
-            Change::Add
-        } else {
-            Change::Remove
-        };
-        zone.change(kind, &Record::address(&change.name, change.address))
-            .await
+        let kind = if change.is_wanted { Change::Add } else { Change::Remove };
+        zone.change(kind, &Record::address(&change.name, change.address)).await
     }
 }

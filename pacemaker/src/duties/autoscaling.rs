@@ -53,25 +53,18 @@ impl Duty for Autoscaling {
     }
 
     async fn attempt(&self, scalers: &mut Scalers) -> AttemptOutcome {
-        let (types, mut nodes) = self
-            .replica
-            .read(|state| (state.scaled_types(), state.nodes()));
+        let (types, mut nodes) = self.replica.read(|state| (state.scaled_types(), state.nodes()));
         if types.is_empty() {
             return AttemptOutcome::Done;
         }
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
         let backlogs = join_all(types.iter().map(|one| backlog::query(one, &self.waker)));
-        let (measured, backlogs) = tokio::join!(
-            self.measure(Some(SeriesGrouping::Instance), &nodes),
-            backlogs
-        );
+        let (measured, backlogs) = tokio::join!(self.measure(Some(SeriesGrouping::Instance), &nodes), backlogs);
         let mut before = std::mem::take(scalers);
         let mut machines = None;
         for (scaled, backlog) in types.iter().zip(backlogs) {
             let key = (scaled.application, scaled.name.clone());
-            let scaler = scalers
-                .entry(key)
-                .or_insert_with_key(|key| before.remove(key).unwrap_or_default());
+            let scaler = scalers.entry(key).or_insert_with_key(|key| before.remove(key).unwrap_or_default());
             let (demand, memory) = demand(scaled, &measured, backlog.unwrap_or(None));
             let Some(decision) = scaler.decide(scaled, demand, self.replica.now()) else {
                 continue;
@@ -80,20 +73,13 @@ impl Duty for Autoscaling {
                 machines = Some(self.measure(None, &nodes).await.nodes.clone());
             }
             let machines = machines.get_or_insert_default();
-            let wanted = decision
-                .0
-                .min(scaled.scale.max)
-                .saturating_sub(scaled.running);
+            let wanted = decision.0.min(scaled.scale.max).saturating_sub(scaled.running);
             let headroom = reserve_memory(machines, scaled, memory, wanted);
-            if let Some(command) = self
-                .replica
-                .read(|state| state.autoscale(scaled, decision.0, decision.1, headroom))
+            if let Some(command) = self.replica.read(|state| state.autoscale(scaled, decision.0, decision.1, headroom))
             {
                 tracing::info!(application = %command.application, instance_type = %command.instance_type, quantity = command.quantity, reason = command.reason, "scaling an instance type");
                 // The next round decides again.
-                if let outcome @ (Err(_) | Ok(Err(_))) =
-                    self.proposer.propose(Command::Autoscale(command)).await
-                {
+                if let outcome @ (Err(_) | Ok(Err(_))) = self.proposer.propose(Command::Autoscale(command)).await {
                     tracing::debug!(?outcome, "could not scale an instance type");
                 }
             }
@@ -105,21 +91,14 @@ impl Duty for Autoscaling {
 impl Autoscaling {
     async fn measure(&self, by: Option<SeriesGrouping>, nodes: &[Node]) -> Arc<MergedStatistics> {
         let seconds = WINDOW.duration().as_secs();
-        let subjects = Subjects {
-            window: Window::recent(seconds, seconds, wall_clock()),
-            by,
-            application: None,
-        };
+        let subjects = Subjects { window: Window::recent(seconds, seconds, wall_clock()), by, application: None };
         self.statistics.query(subjects, nodes.to_vec()).await
     }
 }
 
 /// The demand on a type, and the memory that one more instance needs.
 fn demand(scaled: &ScaledType, measured: &MergedStatistics, backlog: Option<u64>) -> (Demand, u64) {
-    let subject = Subject {
-        instance_type: Some(scaled.name.clone()),
-        ..Subject::of(scaled.application)
-    };
+    let subject = Subject { instance_type: Some(scaled.name.clone()), ..Subject::of(scaled.application) };
     let seconds = WINDOW.duration().as_secs();
     let point = point(&sum_instances(&subject, measured), seconds);
     let demand = Demand {
@@ -129,9 +108,7 @@ fn demand(scaled: &ScaledType, measured: &MergedStatistics, backlog: Option<u64>
         backlog: backlog.unwrap_or(0),
         is_partial: !measured.silent.is_empty() || scaled.scale.url.is_some() && backlog.is_none(),
     };
-    let memory = scaled
-        .memory
-        .unwrap_or_else(|| point.memory / u64::from(scaled.running.max(1)));
+    let memory = scaled.memory.unwrap_or_else(|| point.memory / u64::from(scaled.running.max(1)));
     (demand, memory.max(MEMORY_MIN_BYTES))
 }
 
@@ -140,9 +117,7 @@ fn sum_instances(of: &Subject, measured: &MergedStatistics) -> PeriodMetrics {
     let parts = measured
         .applications
         .range(of.clone()..)
-        .take_while(|(one, _)| {
-            one.application == of.application && one.instance_type == of.instance_type
-        })
+        .take_while(|(one, _)| one.application == of.application && one.instance_type == of.instance_type)
         .filter(|(one, _)| one.instance.is_some());
     let mut sum = PeriodMetrics::default();
     for amount in parts.filter_map(|(_, steps)| steps.values().next()) {
@@ -152,17 +127,9 @@ fn sum_instances(of: &Subject, measured: &MergedStatistics) -> PeriodMetrics {
 }
 
 /// Reserves memory for up to `wanted` instances, so that no other type counts on it. Returns how many fit.
-fn reserve_memory(
-    machines: &mut [NodeSeries],
-    scaled: &ScaledType,
-    memory: u64,
-    wanted: u32,
-) -> u32 {
+fn reserve_memory(machines: &mut [NodeSeries], scaled: &ScaledType, memory: u64, wanted: u32) -> u32 {
     let mut remaining = u64::from(wanted);
-    for machine in machines
-        .iter_mut()
-        .filter(|machine| scaled.nodes.contains(&machine.node))
-    {
+    for machine in machines.iter_mut().filter(|machine| scaled.nodes.contains(&machine.node)) {
         if let Some(point) = machine.points.first_mut().filter(|point| point.memory > 0) {
             let free = (machine.memory_size / 100 * MEMORY_PERCENT).saturating_sub(point.memory);
             let taken = remaining.min(free / memory);
@@ -189,19 +156,11 @@ mod tests {
             instance: instance.map(InstanceId),
         };
         let mut measured = MergedStatistics::default();
-        for (name, instance, requests) in [
-            ("web", None, 277),
-            ("web", Some(1), 20),
-            ("web", Some(2), 3),
-            ("wiki", Some(3), 9),
-        ] {
-            let amount = PeriodMetrics {
-                latency: Latency::new([requests].into()),
-                ..PeriodMetrics::default()
-            };
-            measured
-                .applications
-                .insert(subject(name, instance), [(0, amount)].into());
+        for (name, instance, requests) in
+            [("web", None, 277), ("web", Some(1), 20), ("web", Some(2), 3), ("wiki", Some(3), 9)]
+        {
+            let amount = PeriodMetrics { latency: Latency::new([requests].into()), ..PeriodMetrics::default() };
+            measured.applications.insert(subject(name, instance), [(0, amount)].into());
         }
 
         let sum = sum_instances(&subject("web", None), &measured);

@@ -39,9 +39,7 @@ impl Duty for Canaries {
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, ApplicationId)> {
         let all = state.applications().values();
-        all.filter(|one| one.rules.trial.is_some())
-            .map(|one| (one.id, one.id))
-            .collect()
+        all.filter(|one| one.rules.trial.is_some()).map(|one| (one.id, one.id)).collect()
     }
 
     async fn attempt(&self, &mut application: &mut ApplicationId) -> AttemptOutcome {
@@ -49,11 +47,7 @@ impl Duty for Canaries {
             && let Some(reason) = self.compare(application, canary).await.or(crashes)
         {
             tracing::info!(%application, version = %canary.version, reason, "rolling back a release with a weight");
-            let command = Command::FailCanary(FailCanary {
-                application,
-                trial: canary,
-                reason,
-            });
+            let command = Command::FailCanary(FailCanary { application, trial: canary, reason });
             if let Err(error) = propose_as_platform(&self.proposer, command).await {
                 tracing::warn!(%application, error, "could not roll back a release with a weight: comparing again");
             }
@@ -66,11 +60,7 @@ impl Canaries {
     /// Compares the requests since the release got its weight, so that an earlier trial does not count.
     async fn compare(&self, application: ApplicationId, canary: Canary) -> Option<String> {
         let age = self.replica.now().since(canary.since).min(WINDOW);
-        let seconds = age
-            .duration()
-            .as_secs()
-            .checked_sub(STATISTICS_LAG)
-            .filter(|seconds| *seconds > 0)?;
+        let seconds = age.duration().as_secs().checked_sub(STATISTICS_LAG).filter(|seconds| *seconds > 0)?;
         let subjects = Subjects {
             window: Window::recent(seconds, 1, wall_clock()),
             by: Some(SeriesGrouping::Version),
@@ -80,10 +70,7 @@ impl Canaries {
         nodes.retain(|node| matches!(node.state, NodeState::Active | NodeState::Draining));
         let measured = self.statistics.query(subjects, nodes).await;
         let [new, current] = [canary.version, canary.baseline].map(|version| {
-            let subject = Subject {
-                version: Some(version),
-                ..Subject::of(application)
-            };
+            let subject = Subject { version: Some(version), ..Subject::of(application) };
             let mut sum = PeriodMetrics::default();
             for (_, amount) in measured.applications.get(&subject).into_iter().flatten() {
                 sum.add_period(amount);

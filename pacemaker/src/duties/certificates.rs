@@ -100,9 +100,7 @@ impl Duty for CertificateIssuer {
             }
         }
         let tasks = due.into_iter();
-        tasks
-            .map(|task| (task.clone(), (task, LOOKUP_BACKOFF)))
-            .collect()
+        tasks.map(|task| (task.clone(), (task, LOOKUP_BACKOFF))).collect()
     }
 
     async fn attempt(&self, (task, backoff): &mut Self::Task) -> AttemptOutcome {
@@ -118,11 +116,7 @@ impl Duty for CertificateIssuer {
                 true
             }
         };
-        if is_done {
-            AttemptOutcome::Done
-        } else {
-            AttemptOutcome::RetryAfter(backoff.next_wait())
-        }
+        if is_done { AttemptOutcome::Done } else { AttemptOutcome::RetryAfter(backoff.next_wait()) }
     }
 }
 
@@ -159,10 +153,7 @@ impl CertificateIssuer {
                 return false;
             }
         };
-        let account = Account {
-            credentials: self.context.sealer.seal(ACCOUNT, &credentials),
-            thumbprint,
-        };
+        let account = Account { credentials: self.context.sealer.seal(ACCOUNT, &credentials), thumbprint };
         let directory = acme.directory.clone();
         let command = Command::RecordAccount(RecordAccount { directory, account });
         if let Err(rejection) = self.propose(command).await {

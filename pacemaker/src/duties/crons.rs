@@ -108,11 +108,7 @@ pub(crate) async fn run(parts: CronParts, shutdown: CancellationToken, sent: Dro
         unsent: Arc::new(sent),
     };
     let working = async move {
-        if shutdown
-            .run_until_cancelled(crons.abandon())
-            .await
-            .is_some()
-        {
+        if shutdown.run_until_cancelled(crons.abandon()).await.is_some() {
             crons.work(&shutdown).await;
         }
         drop(crons.unsent);
@@ -143,8 +139,7 @@ impl CronLoop {
         let proposer = &self.parts.proposer;
         loop {
             let key = format!("crons-abandoned-{}-{}", self.me, self.parts.incarnation);
-            let command =
-                Command::AbandonCronRuns(AbandonCronRuns { runner: self.me }).with_key(key);
+            let command = Command::AbandonCronRuns(AbandonCronRuns { runner: self.me }).with_key(key);
             let is_started = match proposer.barrier().await {
                 Ok(()) => self.parts.replica.read(State::is_initialized),
                 Err(_) => false,
@@ -216,11 +211,7 @@ impl CronLoop {
         let Some((status, since)) = self.leading else {
             // A leader that has not caught up yet will do so soon.
             let is_leader = self.parts.proposer.status().is_leader;
-            return if is_leader {
-                Instant::now() + RETRY_DELAY
-            } else {
-                latest
-            };
+            return if is_leader { Instant::now() + RETRY_DELAY } else { latest };
         };
         let clock = self.parts.wall;
         let wall = clock.now();
@@ -244,19 +235,10 @@ impl CronLoop {
 
     /// Records decisions, and starts the attempts that the record grants: only the one that each decision asks for,
     /// and no later one.
-    async fn decide(
-        &mut self,
-        term: u64,
-        wall: Timestamp,
-        decisions: Vec<CronDecision>,
-    ) -> Result<(), ()> {
+    async fn decide(&mut self, term: u64, wall: Timestamp, decisions: Vec<CronDecision>) -> Result<(), ()> {
         let recorded = Stopwatch::start(self.parts.wall, wall);
         let unfired = count_unfired(&decisions);
-        let command = Command::DecideCrons(DecideCrons {
-            runner: self.me,
-            at: wall,
-            decisions,
-        });
+        let command = Command::DecideCrons(DecideCrons { runner: self.me, at: wall, decisions });
         match self.parts.proposer.propose_as_leader(term, command).await {
             Ok(Ok(Outcome::CronsDecided { grants })) => {
                 self.count(unfired);
@@ -305,10 +287,7 @@ impl CronLoop {
         });
         let Some((call, targets, is_manual)) = granted else {
             // This leader may have learned about its record long after other leaders have taken over.
-            tracing::debug!(
-                ?grant,
-                "dropped a cron run that has ended or continues elsewhere"
-            );
+            tracing::debug!(?grant, "dropped a cron run that has ended or continues elsewhere");
             return;
         };
         tracing::debug!(
@@ -335,12 +314,7 @@ impl CronLoop {
             drop(unsent);
             may_send
         };
-        self.in_flight.begin(Attempt {
-            call,
-            targets,
-            recorded,
-            may_send: Box::pin(may_send),
-        });
+        self.in_flight.begin(Attempt { call, targets, recorded, may_send: Box::pin(may_send) });
     }
 
     /// Counts slots that did not run; others are counted when they end.
@@ -377,14 +351,8 @@ fn count_unfired(decisions: &[CronDecision]) -> [(&'static str, u64); 2] {
     for decision in decisions {
         match decision {
             CronDecision::Skip { .. } => skipped += 1,
-            CronDecision::Miss {
-                count, had_no_room, ..
-            } => {
-                let counted = if *had_no_room {
-                    &mut skipped
-                } else {
-                    &mut missed
-                };
+            CronDecision::Miss { count, had_no_room, .. } => {
+                let counted = if *had_no_room { &mut skipped } else { &mut missed };
                 *counted += count;
             }
             CronDecision::Fire { .. }

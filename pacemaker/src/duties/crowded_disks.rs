@@ -25,11 +25,7 @@ pub(crate) struct CrowdedDisks {
 
 impl CrowdedDisks {
     pub(crate) fn new(proposer: &Proposer, members: &Members, replica: &Arc<Replica>) -> Self {
-        Self {
-            proposer: proposer.clone(),
-            members: members.clone(),
-            replica: Arc::clone(replica),
-        }
+        Self { proposer: proposer.clone(), members: members.clone(), replica: Arc::clone(replica) }
     }
 }
 
@@ -47,20 +43,12 @@ impl Duty for CrowdedDisks {
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         let excess = self.members.disk_excess().await;
         let now = self.replica.now();
-        let (old, deleted) = self
-            .replica
-            .read(|state| state.packages_to_drop(excess, now));
-        let delay = if old.is_empty() && deleted.is_empty() {
-            POLL_INTERVAL
-        } else {
-            FREED_WITHIN
-        };
+        let (old, deleted) = self.replica.read(|state| state.packages_to_drop(excess, now));
+        let delay = if old.is_empty() && deleted.is_empty() { POLL_INTERVAL } else { FREED_WITHIN };
         for versions in old {
             let application = versions.application;
             tracing::warn!(%application, versions = ?versions.versions, "dropping old releases, because the disk of a pacemaker is crowded");
-            if let Err(reason) =
-                propose_as_platform(&self.proposer, Command::DropVersions(versions)).await
-            {
+            if let Err(reason) = propose_as_platform(&self.proposer, Command::DropVersions(versions)).await {
                 tracing::warn!(%application, reason, "could not drop old releases");
             }
         }

@@ -29,8 +29,7 @@ impl Duty for Expiries {
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Option<Expire>)> {
         let due = state.due_expiries(self.replica.now()).into_iter();
-        due.map(|expire| (expire.application, Some(expire)))
-            .collect()
+        due.map(|expire| (expire.application, Some(expire))).collect()
     }
 
     async fn attempt(&self, task: &mut Option<Expire>) -> AttemptOutcome {

@@ -57,9 +57,7 @@ impl Examiner {
     async fn get(&self, source: &PageSource, path: &str) -> Option<PageResponse> {
         let backend = &source.backend;
         if let Some(sleep) = &backend.sleep {
-            self.waker
-                .wake(backend.instance, backend.address, sleep)
-                .await;
+            self.waker.wake(backend.instance, backend.address, sleep).await;
         }
         self.get_if_awake(source, path).await
     }
@@ -68,11 +66,7 @@ impl Examiner {
         self.post(
             source,
             REQUEST_PAGE,
-            &PageRequest {
-                host: source.host.clone(),
-                path: path.to_owned(),
-                timeout: PAGE_TIMEOUT,
-            },
+            &PageRequest { host: source.host.clone(), path: path.to_owned(), timeout: PAGE_TIMEOUT },
         )
         .await
     }
@@ -90,11 +84,8 @@ impl Examiner {
     ) -> Option<T> {
         let path = route.replace("{instance}", &source.backend.instance.to_string());
         let exchange = async {
-            let request = self
-                .nodes
-                .request(&source.node, http::Method::POST, &path)?
-                .json(body)
-                .timeout(HEART_TIMEOUT);
+            let request =
+                self.nodes.request(&source.node, http::Method::POST, &path)?.json(body).timeout(HEART_TIMEOUT);
             let response = async { request.send().await?.error_for_status()?.json().await };
             response.await.map_err(|error| host::error_chain(&error))
         };
@@ -109,35 +100,16 @@ impl Examiner {
     /// True if the old release answers most of what fails in the new one. Scanners and dead databases break both.
     async fn is_baseline_better(&self, id: ApplicationId) -> bool {
         let reports = self.leader.local_reports().await.unwrap_or_default();
-        let checks = self
-            .replica
-            .read(|state| state.counter_checks(id, &reports));
-        let requests: Vec<_> = checks
-            .iter()
-            .map(|(source, path)| self.get(source, path))
-            .collect();
-        join_all(requests)
-            .await
-            .iter()
-            .flatten()
-            .filter(|response| !response.is_error())
-            .count()
-            * 2
-            > checks.len()
+        let checks = self.replica.read(|state| state.counter_checks(id, &reports));
+        let requests: Vec<_> = checks.iter().map(|(source, path)| self.get(source, path)).collect();
+        join_all(requests).await.iter().flatten().filter(|response| !response.is_error()).count() * 2 > checks.len()
     }
 
     /// Goes back to the previous release.
     async fn roll_back(&self, application: ApplicationId, watch: ReleaseWatch, reason: String) {
         tracing::info!(%application, version = %watch.version, reason, "rolling back a release");
-        let result = propose_as_platform(
-            &self.proposer,
-            Command::FailRelease(FailRelease {
-                application,
-                watch,
-                reason,
-            }),
-        )
-        .await;
+        let result =
+            propose_as_platform(&self.proposer, Command::FailRelease(FailRelease { application, watch, reason })).await;
         if let Err(error) = result {
             tracing::warn!(%application, error, "could not roll back a release");
         }

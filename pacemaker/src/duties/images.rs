@@ -13,9 +13,7 @@ use common::application::image::{ImageSource, RegistryAccess};
 use common::id::WorkspaceStub;
 use futures_util::future::try_join_all;
 use node::registry::{RegistryError, RemoteImage};
-use pacemaker_core::deployment::{
-    ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images,
-};
+use pacemaker_core::deployment::{ImageLookup, ResolvedImage, ResolvedImages, VolumesError, pin_images};
 
 use crate::auth::sealing::OpenError;
 use crate::context::ClusterContext;
@@ -44,11 +42,9 @@ pub(crate) async fn look_up(
     pinned: &BTreeSet<&ImageSource>,
 ) -> Result<ResolvedImages, ResolveError> {
     let registries = registries(context, workspace)?;
-    let answers = lookups.into_iter().map(async |lookup| {
-        match describe(&lookup, &registries, pinned).await {
-            Ok(image) => Ok(image.map(|image| (lookup, image))),
-            Err(error) => Err(ResolveError::Registry(lookup.0, error)),
-        }
+    let answers = lookups.into_iter().map(async |lookup| match describe(&lookup, &registries, pinned).await {
+        Ok(image) => Ok(image.map(|image| (lookup, image))),
+        Err(error) => Err(ResolveError::Registry(lookup.0, error)),
     });
     let answers = try_join_all(answers.collect::<Vec<_>>()).await?;
     Ok(answers.into_iter().flatten().collect())
@@ -65,10 +61,7 @@ async fn describe(
             Some(digest) => digest.clone(),
             None => image.digest().await?,
         };
-        let source = ImageSource::Registry {
-            reference: name.clone(),
-            digest: Some(digest.clone()),
-        };
+        let source = ImageSource::Registry { reference: name.clone(), digest: Some(digest.clone()) };
         if pinned.contains(&source) {
             return Ok(None);
         }
@@ -76,15 +69,10 @@ async fn describe(
         Ok(Some(ResolvedImage { digest, config }))
     };
     let limit = TIMEOUT.get();
-    tokio::time::timeout(limit, asking)
-        .await
-        .unwrap_or_else(|_| {
-            let reason = format!("the pacemaker got no response within {}s", limit.as_secs());
-            Err(RegistryError::Unreachable(
-                image.registry().to_owned(),
-                reason,
-            ))
-        })
+    tokio::time::timeout(limit, asking).await.unwrap_or_else(|_| {
+        let reason = format!("the pacemaker got no response within {}s", limit.as_secs());
+        Err(RegistryError::Unreachable(image.registry().to_owned(), reason))
+    })
 }
 
 /// Pins the images with these names to the given digests, or else to those that they have now.
@@ -94,25 +82,14 @@ pub(crate) async fn resolve(
     names: BTreeMap<String, Option<String>>,
     spec: &mut VersionSpec,
 ) -> Result<(), ResolveError> {
-    let images = look_up(
-        context,
-        workspace,
-        names.into_iter().collect(),
-        &spec.image_sources(),
-    )
-    .await?;
+    let images = look_up(context, workspace, names.into_iter().collect(), &spec.image_sources()).await?;
     Ok(pin_images(spec, &images)?)
 }
 
-fn registries(
-    context: &ClusterContext,
-    workspace: &WorkspaceStub,
-) -> Result<Vec<RegistryAccess>, OpenError> {
+fn registries(context: &ClusterContext, workspace: &WorkspaceStub) -> Result<Vec<RegistryAccess>, OpenError> {
     context.read(|state| {
         let opened = state.registries(workspace).map(|(view, sealed)| {
-            let text = context
-                .sealer
-                .open(&RegistryAccess::variable(&view.registry), &sealed.0)?;
+            let text = context.sealer.open(&RegistryAccess::variable(&view.registry), &sealed.0)?;
             Ok(serde_json::from_str(&text).ok())
         });
         opened.filter_map(Result::transpose).collect()

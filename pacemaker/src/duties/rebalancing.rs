@@ -34,10 +34,7 @@ impl Duty for RebalanceDuty {
             return AttemptOutcome::Done;
         }
         let reports = self.leader.local_reports().await.unwrap_or_default();
-        if let Some(next) = self
-            .replica
-            .read(|state| state.continue_rebalancing(&reports))
-        {
+        if let Some(next) = self.replica.read(|state| state.continue_rebalancing(&reports)) {
             match propose_as_platform(&self.proposer, Command::ContinueRebalancing(next)).await {
                 Ok(()) => return AttemptOutcome::Done,
                 Err(reason) => {

@@ -112,8 +112,7 @@ impl Duty for Repositories {
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
         let due = state.due_fetches().into_iter();
-        due.map(|due| ((due.application, due.pull_request), (due, 0)))
-            .collect()
+        due.map(|due| ((due.application, due.pull_request), (due, 0))).collect()
     }
 
     async fn attempt(&self, (due, tries): &mut Self::Task) -> AttemptOutcome {
@@ -122,11 +121,7 @@ impl Duty for Repositories {
             Ok(()) | Err(RetryReason::Removing) => return AttemptOutcome::Done,
             Err(error) => error,
         };
-        *tries += if matches!(error, RetryReason::Failed(_)) {
-            TRIES
-        } else {
-            1
-        };
+        *tries += if matches!(error, RetryReason::Failed(_)) { TRIES } else { 1 };
         let reason = host::error_chain(&error);
         tracing::debug!(application = %due.application, reason, "could not fetch a repository: trying again");
         if *tries >= TRIES && self.record(due, failed(reason)).await.is_ok() {
@@ -138,11 +133,7 @@ impl Duty for Repositories {
 
 impl Repositories {
     pub(crate) fn new(proposer: &Proposer, context: &ClusterContext, one_offs: &OneOffs) -> Self {
-        Self {
-            proposer: proposer.clone(),
-            context: context.clone(),
-            one_offs: one_offs.clone(),
-        }
+        Self { proposer: proposer.clone(), context: context.clone(), one_offs: one_offs.clone() }
     }
 
     async fn fetch_once(&self, due: &DueFetch) -> Result<(), RetryReason> {
@@ -169,9 +160,7 @@ impl Repositories {
             let application = state.applications().get(&due.application)?;
             let name = application.name.clone();
             let workspaces = state.workspaces();
-            let workspace = workspaces
-                .into_iter()
-                .find(|one| one.id == application.workspace)?;
+            let workspace = workspaces.into_iter().find(|one| one.id == application.workspace)?;
             let stub = match due.pull_request {
                 BRANCH => workspace.stub,
                 number => preview_of(&name, &workspace.stub, number)?,
@@ -181,10 +170,7 @@ impl Repositories {
     }
 
     async fn propose(&self, command: Command) -> Result<command::Outcome, RetryReason> {
-        self.proposer
-            .propose(command)
-            .await?
-            .map_err(RetryReason::Refused)
+        self.proposer.propose(command).await?.map_err(RetryReason::Refused)
     }
 
     /// Fetches and deploys.
@@ -213,26 +199,13 @@ impl Repositories {
         // An older `pm` would ignore the folder and deploy the whole repository, but it refuses this flag.
         let guard = (!request.folder.is_default()).then(|| "--folder".to_owned());
         // The same goes for a commit whose checks have passed.
-        let commit = due
-            .wanted
-            .commit
-            .as_ref()
-            .map(|commit| format!("--commit={commit}"));
-        let request = serde_json::to_string(&request)
-            .map_err(|error| RetryReason::Lost(error.to_string()))?;
+        let commit = due.wanted.commit.as_ref().map(|commit| format!("--commit={commit}"));
+        let request = serde_json::to_string(&request).map_err(|error| RetryReason::Lost(error.to_string()))?;
         let token = self.issue_token(&workspace, &application).await?;
         let arguments = ["git", "fetch", application.as_str()];
         let task = DelegatedTask {
-            arguments: arguments
-                .map(str::to_owned)
-                .into_iter()
-                .chain(guard)
-                .chain(commit)
-                .collect(),
-            secrets: BTreeMap::from([
-                ("PM_TOKEN", token.clone()),
-                (FETCH_VARIABLE, Secret::new(request)),
-            ]),
+            arguments: arguments.map(str::to_owned).into_iter().chain(guard).chain(commit).collect(),
+            secrets: BTreeMap::from([("PM_TOKEN", token.clone()), (FETCH_VARIABLE, Secret::new(request))]),
             workspace,
             application,
             tools: Vec::new(),
@@ -279,8 +252,7 @@ impl Repositories {
     ) -> Result<Secret, RetryReason> {
         let find_scope = |state: &State| state.deployment_scope(workspace, application);
         let scope = self.context.read(find_scope);
-        let scope =
-            scope.ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
+        let scope = scope.ok_or_else(|| RetryReason::Lost("its workspace was just deleted".to_owned()))?;
         let no_entropy = || RetryReason::Lost("could not generate random bytes".to_owned());
         let (token, suffix) = (random_key(), random_key());
         let (token, suffix) = token.zip(suffix).ok_or_else(no_entropy)?;
@@ -303,19 +275,14 @@ impl Repositories {
         let Some(token) = self.context.read(find) else {
             return;
         };
-        if let Err(error) = self
-            .propose(Command::RevokeToken(RevokeToken { token }))
-            .await
-        {
+        if let Err(error) = self.propose(Command::RevokeToken(RevokeToken { token })).await {
             tracing::debug!(%error, "could not revoke the token of a fetch: it will expire");
         }
     }
 
     async fn record(&self, due: &DueFetch, outcome: FetchResult) -> Result<(), RetryReason> {
         let FetchResult { fetched, error } = outcome;
-        let has_fields = self
-            .context
-            .read(|state| state.supports(Feature::FailureFields));
+        let has_fields = self.context.read(|state| state.supports(Feature::FailureFields));
         let command = Command::RecordFetch(RecordFetch {
             application: due.application,
             pull_request: due.pull_request,
@@ -333,8 +300,5 @@ impl Repositories {
 }
 
 fn failed(reason: impl Into<String>) -> FetchResult {
-    FetchResult {
-        error: Some(FetchError::new(reason)),
-        ..FetchResult::default()
-    }
+    FetchResult { error: Some(FetchError::new(reason)), ..FetchResult::default() }
 }

@@ -50,19 +50,10 @@ pub(crate) trait Duty: Clone + Send + Sync + 'static {
 }
 
 /// Proposes a command that a duty has decided on, with the platform as its author in the audit log.
-pub(crate) async fn propose_as_platform(
-    proposer: &Proposer,
-    command: Command,
-) -> Result<(), String> {
+pub(crate) async fn propose_as_platform(proposer: &Proposer, command: Command) -> Result<(), String> {
     let key = random_key().ok_or("could not generate a key")?;
-    let author = Author {
-        name: PLATFORM.to_owned(),
-        address: None,
-    };
-    match proposer
-        .propose(command.with_key(key).with_author(Some(author)))
-        .await
-    {
+    let author = Author { name: PLATFORM.to_owned(), address: None };
+    match proposer.propose(command.with_key(key).with_author(Some(author))).await {
         Ok(outcome) => outcome.map(drop).map_err(|rejection| rejection.to_string()),
         Err(error) => Err(error.to_string()),
     }
@@ -199,9 +190,7 @@ mod tests {
         let duty = FailingDuty(Arc::default());
         let attempts = || {
             let attempts = duty.0.iter();
-            attempts
-                .map(|attempts| attempts.load(Ordering::Relaxed))
-                .collect::<Vec<_>>()
+            attempts.map(|attempts| attempts.load(Ordering::Relaxed)).collect::<Vec<_>>()
         };
         let replica = Replica::default();
         let mut working = std::pin::pin!(work(duty.clone(), &replica));

@@ -67,12 +67,8 @@ impl Duty for SpreadDuty {
         self.due_at = crowded.map(|(at, key)| (key, at)).collect();
         let mut tried = self.tried.lock();
         tried.retain(|_, at| at.elapsed() < RETRY_DELAY);
-        let due = self
-            .due_at
-            .iter()
-            .filter(|(key, at)| **at <= now && !tried.contains_key(*key));
-        due.map(|(key, _)| (key.clone(), (key.clone(), None)))
-            .collect()
+        let due = self.due_at.iter().filter(|(key, at)| **at <= now && !tried.contains_key(*key));
+        due.map(|(key, _)| (key.clone(), (key.clone(), None))).collect()
     }
 
     async fn attempt(&self, (key, last): &mut SpreadingTask) -> AttemptOutcome {
@@ -91,10 +87,7 @@ impl Duty for SpreadDuty {
         // Also if nothing can move now, so that the other types get their turn.
         let now = Instant::now();
         self.tried.lock().insert(key.clone(), now);
-        let Some(next) = self
-            .replica
-            .read(|state| state.next_spreading_move(key, &reports))
-        else {
+        let Some(next) = self.replica.read(|state| state.next_spreading_move(key, &reports)) else {
             return AttemptOutcome::Done;
         };
         let (instance, to) = (next.instance, next.to);

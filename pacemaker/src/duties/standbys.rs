@@ -85,52 +85,29 @@ impl Duty for Standbys {
             plain_since: None,
             next_reconnect: now,
         };
-        state
-            .replicated_servers()
-            .into_iter()
-            .map(|server| (server, watch(server)))
-            .collect()
+        state.replicated_servers().into_iter().map(|server| (server, watch(server))).collect()
     }
 
     async fn attempt(&self, watch: &mut WatchState) -> AttemptOutcome {
-        let (
-            ClusterContext {
-                replica, sealer, ..
-            },
-            server,
-        ) = (&self.context, watch.server);
+        let (ClusterContext { replica, sealer, .. }, server) = (&self.context, watch.server);
         let round = replica.read(|state| {
-            let known = state
-                .applications()
-                .get(&server)
-                .filter(|one| one.replication.is_some())?;
-            Some((
-                known.serves.clone()?,
-                state.instructions(server, &watch.seen),
-            ))
+            let known = state.applications().get(&server).filter(|one| one.replication.is_some())?;
+            Some((known.serves.clone()?, state.instructions(server, &watch.seen)))
         });
         let Some((served, instructions)) = round else {
             return AttemptOutcome::Done;
         };
         let password = &password(sealer, served.application, &served.service);
-        let servers: Vec<_> = instructions
-            .iter()
-            .filter_map(|one| Some((one.node, one.address?)))
-            .collect();
+        let servers: Vec<_> = instructions.iter().filter_map(|one| Some((one.node, one.address?))).collect();
         self.end_plain_replication(watch, &servers, password);
         let responses = instructions.iter().map(|one| async move {
-            let status = async {
-                call(one.address?, password, &one.request, RESPONSE_LIMIT)
-                    .await
-                    .ok()
-            };
+            let status = async { call(one.address?, password, &one.request, RESPONSE_LIMIT).await.ok() };
             (one.node, status.await)
         });
         let responses = join_all(responses).await;
         let now = u64::try_from(watch.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         watch.seen.record(Timestamp(now), responses);
-        let Some(command) = replica.read(|state| state.replication_step(server, &watch.seen))
-        else {
+        let Some(command) = replica.read(|state| state.replication_step(server, &watch.seen)) else {
             let is_recent = watch.decided_at.elapsed() < SHORT_DELAYS_FOR;
             return AttemptOutcome::RetryAfter(if is_recent { SHORT_DELAY } else { ROUND_DELAY });
         };
@@ -138,17 +115,12 @@ impl Duty for Standbys {
         if step == ReplicationStep::Confirm && !self.has_archived(watch, served, command.epoch) {
             return AttemptOutcome::RetryAfter(SHORT_DELAY);
         }
-        if let Err(reason) =
-            propose_as_platform(&self.proposer, Command::StepReplication(command)).await
-        {
+        if let Err(reason) = propose_as_platform(&self.proposer, Command::StepReplication(command)).await {
             tracing::debug!(%server, reason, "could not record a decision about a standby");
             return AttemptOutcome::RetryAfter(ROUND_DELAY);
         }
         tracing::info!(%server, ?step, "recorded a decision about the standby of a database");
-        if matches!(
-            step,
-            ReplicationStep::Promote(_) | ReplicationStep::Place(_) | ReplicationStep::EndUpdate(_)
-        ) {
+        if matches!(step, ReplicationStep::Promote(_) | ReplicationStep::Place(_) | ReplicationStep::EndUpdate(_)) {
             watch.seen.restart_clocks();
         }
         watch.decided_at = Instant::now();
@@ -158,18 +130,10 @@ impl Duty for Standbys {
 
 impl Standbys {
     /// Makes a standby connect again after encryption was turned on. Otherwise, it would keep its connection forever.
-    fn end_plain_replication(
-        &self,
-        watch: &mut WatchState,
-        servers: &[(NodeId, SocketAddr)],
-        password: &Secret,
-    ) {
+    fn end_plain_replication(&self, watch: &mut WatchState, servers: &[(NodeId, SocketAddr)], password: &Secret) {
         let plain: Vec<_> = self.context.replica.read(|state| {
             let is_due = servers.iter().all(|(node, _)| state.is_encrypting(*node));
-            servers
-                .iter()
-                .filter(|(node, address)| is_due && state.has_plain_connections(*node, *address))
-                .collect()
+            servers.iter().filter(|(node, address)| is_due && state.has_plain_connections(*node, *address)).collect()
         });
         let now = Instant::now();
         watch.plain_since.take_if(|_| plain.is_empty());

@@ -60,20 +60,11 @@ impl Duty for Meter {
             self.disks().await;
             *disks = Some(self.disks().await);
         }
-        let amounts = self
-            .usage_between(from, from.after(HOUR), disks.get_or_insert_default())
-            .await;
-        match self
-            .proposer
-            .propose(Command::RecordUsage(RecordUsage { from, amounts }))
-            .await
-        {
+        let amounts = self.usage_between(from, from.after(HOUR), disks.get_or_insert_default()).await;
+        match self.proposer.propose(Command::RecordUsage(RecordUsage { from, amounts })).await {
             Ok(Ok(_)) => AttemptOutcome::RetryAfter(Duration::ZERO),
             outcome => {
-                tracing::warn!(
-                    ?outcome,
-                    "could not record the usage of an hour: trying again"
-                );
+                tracing::warn!(?outcome, "could not record the usage of an hour: trying again");
                 AttemptOutcome::RetryAfter(Self::POLL_DELAY)
             }
         }
@@ -82,56 +73,35 @@ impl Duty for Meter {
 
 fn due_hour(state: &State) -> Option<Timestamp> {
     let now = wall_clock();
-    state
-        .unrecorded_since(now)
-        .filter(|from| from.after(HOUR).after(DELAY) <= now && state.supports(Feature::Usage))
+    state.unrecorded_since(now).filter(|from| from.after(HOUR).after(DELAY) <= now && state.supports(Feature::Usage))
 }
 
 impl Meter {
     /// The usage from the start of a minute until a later time. The disks count for the whole period.
-    pub(crate) async fn usage_between(
-        &self,
-        from: Timestamp,
-        until: Timestamp,
-        disks: &[NodeDisk],
-    ) -> Amounts {
+    pub(crate) async fn usage_between(&self, from: Timestamp, until: Timestamp, disks: &[NodeDisk]) -> Amounts {
         let minutes = until.since(from).0.div_ceil(60_000).min(POINTS_MAX);
-        let window = Window {
-            from: from.0 / 1000,
-            step: 60,
-            count: minutes,
-        };
-        let subjects = Subjects {
-            window,
-            by: Some(SeriesGrouping::Application),
-            application: None,
-        };
-        let measured = self
-            .statistics
-            .query(subjects, self.replica.read(State::nodes))
-            .await;
+        let window = Window { from: from.0 / 1000, step: 60, count: minutes };
+        let subjects = Subjects { window, by: Some(SeriesGrouping::Application), application: None };
+        let measured = self.statistics.query(subjects, self.replica.read(State::nodes)).await;
         let mut amounts = Amounts::new();
         for (subject, steps) in &measured.applications {
             for amount in steps.values() {
-                amounts
-                    .entry(subject.application)
-                    .or_default()
-                    .add(Consumption {
-                        cpu_ms: amount.cpu_ms,
-                        memory_kib_minutes: amount.memory >> 10,
-                        disk_kib_minutes: 0,
-                        requests: amount.latency.requests(),
-                    });
+                amounts.entry(subject.application).or_default().add(Consumption {
+                    cpu_ms: amount.cpu_ms,
+                    memory_kib_minutes: amount.memory >> 10,
+                    disk_kib_minutes: 0,
+                    requests: amount.latency.requests(),
+                });
             }
         }
         self.replica.read(|state| {
             for disk in disks.iter().flat_map(|node| &node.applications) {
                 if let Some(application) = state.deployed_to(&disk.workspace, &disk.name) {
                     let disk_kib_minutes = (disk.total() >> 10).saturating_mul(minutes);
-                    amounts.entry(application.id).or_default().add(Consumption {
-                        disk_kib_minutes,
-                        ..Consumption::default()
-                    });
+                    amounts
+                        .entry(application.id)
+                        .or_default()
+                        .add(Consumption { disk_kib_minutes, ..Consumption::default() });
                 }
             }
         });
@@ -151,11 +121,7 @@ impl Meter {
 }
 
 /// An error says why the node has no measurement.
-async fn measure(
-    nodes: &NodeRequests,
-    node: &Node,
-    deadline: Instant,
-) -> Result<DiskMeasurement, String> {
+async fn measure(nodes: &NodeRequests, node: &Node, deadline: Instant) -> Result<DiskMeasurement, String> {
     let request = nodes.get(node, MEASURE_NODE.path)?;
     let request = request.timeout(deadline.saturating_duration_since(Instant::now()));
     let answer = async { request.send().await?.error_for_status()?.json().await };

@@ -58,23 +58,16 @@ pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<PlanItem
         // The routers respond with 503 for a stopped application, which is no fault.
         let application = state.applications().get(&due.application);
         let running = application.filter(|application| application.stopped.is_none());
-        (
-            running.and_then(|_| state.job_view(job, api.routers)),
-            state.router_node_addresses(),
-        )
+        (running.and_then(|_| state.job_view(job, api.routers)), state.router_node_addresses())
     });
     let timeout = if due.keeps { FIRST_TIMEOUT } else { TIMEOUT };
-    let routers: Vec<SocketAddr> = routers
-        .into_iter()
-        .map(|address| (address, 0).into())
-        .collect();
+    let routers: Vec<SocketAddr> = routers.into_iter().map(|address| (address, 0).into()).collect();
     let Some(visitor) = view.and_then(|view| Visitor::new(&view.urls, &routers, timeout)) else {
         return Vec::new();
     };
     let pages = visitor.own.iter().take(ADDRESSES_MAX).enumerate();
     // Only the first type has the project's pages.
-    let pages =
-        pages.map(|(index, url)| check_page(api, due, (&visitor, url), due.keeps && index == 0));
+    let pages = pages.map(|(index, url)| check_page(api, due, (&visitor, url), due.keeps && index == 0));
     let mut warnings = join_all(pages).await.concat();
     if due.is_first {
         let warning = visitor.check_debug_mode().await.map(PlanItem::warning);
@@ -84,21 +77,13 @@ pub(super) async fn check(api: &Api, job: JobId, due: &DueVisit) -> Vec<PlanItem
 }
 
 /// `is_main` is true for the address that should have the pages of a new project.
-async fn check_page(
-    api: &Api,
-    due: &DueVisit,
-    (visitor, first): (&Visitor, &Url),
-    is_main: bool,
-) -> Vec<PlanItem> {
+async fn check_page(api: &Api, due: &DueVisit, (visitor, first): (&Visitor, &Url), is_main: bool) -> Vec<PlanItem> {
     let (url, status, text) = match visitor.open(first.clone()).await {
         Some(Landing::Page { url, status, text }) => (url, status, text),
         Some(Landing::Elsewhere(target)) => {
             let fault = visitor.fault_of(&target);
             return Vec::from_iter(fault.map(|fault| {
-                PlanItem::warning(format!(
-                    "{first} redirects to {}, {fault}",
-                    target.origin().ascii_serialization()
-                ))
+                PlanItem::warning(format!("{first} redirects to {}, {fault}", target.origin().ascii_serialization()))
             }));
         }
         Some(Landing::Silence) if is_main => {
@@ -128,24 +113,17 @@ async fn check_page(
 }
 
 fn debug_warning(url: &str) -> String {
-    format!(
-        "{url} is in debug mode, which shows its code and settings to every visitor: turn that off in its settings"
-    )
+    format!("{url} is in debug mode, which shows its code and settings to every visitor: turn that off in its settings")
 }
 
 /// The remedy for a page that failed; none if the status may be intended.
 async fn advice(api: &Api, id: ApplicationId, status: StatusCode, page: &str) -> Option<String> {
     // Django refuses unknown hostnames with 400, and Rails with 403.
-    if !status.is_server_error()
-        && ![StatusCode::BAD_REQUEST, StatusCode::FORBIDDEN].contains(&status)
-    {
+    if !status.is_server_error() && ![StatusCode::BAD_REQUEST, StatusCode::FORBIDDEN].contains(&status) {
         return None;
     }
-    let (view, typed) = api
-        .replica
-        .read(|state| (state.application_view(id, api.routers), state.typed(id)));
-    let usual =
-        || (status != StatusCode::FORBIDDEN).then(|| format!("`pm logs {typed}` should say why"));
+    let (view, typed) = api.replica.read(|state| (state.application_view(id, api.routers), state.typed(id)));
+    let usual = || (status != StatusCode::FORBIDDEN).then(|| format!("`pm logs {typed}` should say why"));
     let services: Vec<String> = view?.used_services().map(|(plugin, _)| plugin).collect();
     let failed = diagnosis::Failed {
         application: &typed,
@@ -159,30 +137,14 @@ async fn advice(api: &Api, id: ApplicationId, status: StatusCode, page: &str) ->
 async fn logs(api: &Api, id: ApplicationId) -> String {
     let first_instances = |state: &State| {
         let version = state.applications().get(&id)?.current_version()?;
-        let instances = || {
-            version
-                .instances
-                .iter()
-                .filter_map(|id| state.instances().get(id))
-        };
-        let first = version
-            .types()
-            .filter_map(|spec| instances().find(|instance| instance.instance_type == spec.name));
-        Some(Vec::from_iter(first.filter_map(|instance| {
-            Some((instance.id, state.node(instance.node)?.clone()))
-        })))
+        let instances = || version.instances.iter().filter_map(|id| state.instances().get(id));
+        let first = version.types().filter_map(|spec| instances().find(|instance| instance.instance_type == spec.name));
+        Some(Vec::from_iter(first.filter_map(|instance| Some((instance.id, state.node(instance.node)?.clone())))))
     };
     let instances = api.replica.read(first_instances).unwrap_or_default();
     let texts = instances.into_iter().map(async |(instance, node)| {
         let path = format!("{}?tail={LOG_LINES}", HEART_LOG.path_to(&instance));
-        let response = api
-            .nodes
-            .get(&node, &path)
-            .ok()?
-            .timeout(TIMEOUT)
-            .send()
-            .await
-            .ok()?;
+        let response = api.nodes.get(&node, &path).ok()?.timeout(TIMEOUT).send().await.ok()?;
         Some(beginning(response).await)
     });
     join_all(texts).await.into_iter().flatten().collect()
@@ -192,27 +154,18 @@ impl Visitor {
     fn new(urls: &[String], routers: &[SocketAddr], timeout: Duration) -> Option<Self> {
         let urls = urls.iter().filter_map(|url| url.parse::<Url>().ok());
         let own: Vec<Url> = urls.filter(|url| url.domain().is_some()).collect();
-        let mut client = node::http::builder()
-            .no_proxy()
-            .connect_timeout(TIMEOUT)
-            .timeout(timeout);
+        let mut client = node::http::builder().no_proxy().connect_timeout(TIMEOUT).timeout(timeout);
         for host in own.iter().filter_map(Url::domain) {
             client = client.resolve_to_addrs(host, routers);
         }
-        Some(Self {
-            client: client.build().ok()?,
-            own,
-        })
+        Some(Self { client: client.build().ok()?, own })
     }
 
     /// A warning if the page for an unknown path shows that the application is in debug mode.
     async fn check_debug_mode(&self) -> Option<String> {
         let first = self.own.first()?;
-        let landing = tokio::time::timeout(TIMEOUT, self.open(first.join("no-such-page").ok()?))
-            .await
-            .ok()??;
-        matches!(landing, Landing::Page { text, .. } if is_debug_page(&text))
-            .then(|| debug_warning(first.as_str()))
+        let landing = tokio::time::timeout(TIMEOUT, self.open(first.join("no-such-page").ok()?)).await.ok()??;
+        matches!(landing, Landing::Page { text, .. } if is_debug_page(&text)).then(|| debug_warning(first.as_str()))
     }
 
     fn is_own(&self, url: &Url) -> bool {
@@ -222,12 +175,7 @@ impl Visitor {
     /// Follows the redirects from a URL. None if nothing responds, or if they do not end, which a cookie may change.
     async fn open(&self, mut url: Url) -> Option<Landing> {
         for _ in 0..=REDIRECTS_MAX {
-            let response = self
-                .client
-                .get(url.clone())
-                .header(ACCEPT, "text/html, */*")
-                .send()
-                .await;
+            let response = self.client.get(url.clone()).header(ACCEPT, "text/html, */*").send().await;
             let response = match response {
                 Err(error) if error.is_timeout() && !error.is_connect() => {
                     return Some(Landing::Silence);
@@ -235,14 +183,8 @@ impl Visitor {
                 response => response.ok()?,
             };
             let (status, location) = (response.status(), response.headers().get(LOCATION));
-            let Some(location) =
-                location.and_then(|location| status.is_redirection().then_some(location))
-            else {
-                return Some(Landing::Page {
-                    url,
-                    status,
-                    text: beginning(response).await,
-                });
+            let Some(location) = location.and_then(|location| status.is_redirection().then_some(location)) else {
+                return Some(Landing::Page { url, status, text: beginning(response).await });
             };
             url = url.join(location.to_str().ok()?).ok()?;
             if !self.is_own(&url) {
@@ -255,14 +197,12 @@ impl Visitor {
     /// The reason why visitors cannot open another address. None for another site, such as one for logins.
     fn fault_of(&self, url: &Url) -> Option<&'static str> {
         let host = url.host_str()?;
-        let mut same_host = self
-            .own
-            .iter()
-            .filter(|own| own.host_str() == Some(host))
-            .peekable();
+        let mut same_host = self.own.iter().filter(|own| own.host_str() == Some(host)).peekable();
         if same_host.peek().is_none() {
             let is_local = ["localhost", "127.0.0.1", "0.0.0.0", "[::1]"].contains(&host);
-            return is_local.then_some("which is the visitor's own machine: give the application its public URL, such as `${{app.url}}`");
+            return is_local.then_some(
+                "which is the visitor's own machine: give the application its public URL, such as `${{app.url}}`",
+            );
         }
         let lacks_https = url.scheme() == "https" && same_host.all(|own| own.scheme() != "https");
         lacks_https.then_some("but this hostname has no HTTPS here: add a domain with a certificate, or turn off the application's redirect")
@@ -271,10 +211,7 @@ impl Visitor {
     /// A warning that names the style sheets and scripts of a page that visitors do not get.
     async fn missing_files(&self, page: &Url, text: &str) -> Option<String> {
         let links = page_links(text);
-        let base = links
-            .base
-            .and_then(|base| page.join(&base).ok())
-            .unwrap_or_else(|| page.clone());
+        let base = links.base.and_then(|base| page.join(&base).ok()).unwrap_or_else(|| page.clone());
         let files = links.files.iter().filter_map(|file| base.join(file).ok());
         let files = files.filter(|url| self.is_own(url) || self.fault_of(url).is_some());
         let faults = join_all(files.take(FILES_MAX).map(|url| self.fault_of_file(url))).await;
@@ -292,10 +229,7 @@ impl Visitor {
     async fn fault_of_file(&self, url: Url) -> Option<String> {
         let path = url.path();
         if !self.is_own(&url) {
-            return Some(format!(
-                "{}{path} (not an address of the application)",
-                url.origin().ascii_serialization()
-            ));
+            return Some(format!("{}{path} (not an address of the application)", url.origin().ascii_serialization()));
         }
         let response = self.client.get(url.clone()).send().await.ok()?;
         let (status, kind) = (response.status(), response.headers().get(CONTENT_TYPE));
@@ -303,8 +237,7 @@ impl Visitor {
             return Some(format!("{path} ({})", status.as_u16()));
         }
         // A site with a single page answers every path with that.
-        let is_page = status.is_success()
-            && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
+        let is_page = status.is_success() && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
         is_page.then(|| format!("{path} (a page instead)"))
     }
 }

@@ -16,11 +16,7 @@ use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&VIEW, view),
-        typed(&END_SESSION, end_session),
-        typed(&END_OTHER_SESSIONS, end_other_sessions),
-    ]
+    vec![typed(&VIEW, view), typed(&END_SESSION, end_session), typed(&END_OTHER_SESSIONS, end_other_sessions)]
 }
 
 /// The user and the session of a request. Tokens for programs have no access to the account of their creator.
@@ -29,11 +25,7 @@ pub(super) fn session_of(caller: &Caller) -> ApiResult<(&UserName, TokenId)> {
     let login = holder.filter(|holder| holder.is_login);
     let session = login.and_then(|holder| holder.user.as_ref().zip(holder.token));
     session.ok_or_else(|| {
-        Failure::conflict(
-            "no_session",
-            "This token is not a login.",
-            "Only users have an account: log in as a user.",
-        )
+        Failure::conflict("no_session", "This token is not a login.", "Only users have an account: log in as a user.")
     })
 }
 
@@ -58,9 +50,7 @@ fn account(api: &Api, caller: &Caller) -> ApiResult<AccountView> {
         AccountView {
             has_password: user.is_some_and(|user| user.password.is_some()),
             has_second_factor: user.is_some_and(|user| user.second_factor.is_some()),
-            recovery_codes: user
-                .and_then(|user| user.second_factor.as_ref())
-                .map_or(0, |factor| factor.recovery.len()),
+            recovery_codes: user.and_then(|user| user.second_factor.as_ref()).map_or(0, |factor| factor.recovery.len()),
             sessions,
         }
     }))
@@ -79,11 +69,7 @@ async fn end_other_sessions(api: Arc<Api>, call: Call) -> ApiResult<()> {
 }
 
 /// Ends some of the caller's own sessions. It is not an error if there are none, so a request can be repeated.
-async fn end(
-    api: &Api,
-    caller: &Caller,
-    is_selected: impl Fn(&AccountSession) -> bool,
-) -> ApiResult<()> {
+async fn end(api: &Api, caller: &Caller, is_selected: impl Fn(&AccountSession) -> bool) -> ApiResult<()> {
     // A session may have begun a moment ago, through another pacemaker.
     api.proposer.barrier().await?;
     let mut sessions = account(api, caller)?.sessions;

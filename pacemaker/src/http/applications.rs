@@ -3,19 +3,16 @@
 use std::sync::Arc;
 
 use common::api::applications::{
-    ACT_ON_VERSION, COPY, DELETE, DELETE_WITHOUT_BACKUP, DEPLOY, LIST, REBUILD, RESTART, ROLLBACK,
-    SCALE, VIEW,
+    ACT_ON_VERSION, COPY, DELETE, DELETE_WITHOUT_BACKUP, DEPLOY, LIST, REBUILD, RESTART, ROLLBACK, SCALE, VIEW,
 };
-use common::api::{
-    ApplicationFilter, ApplicationView, JobStarted, NoQuery, ScaleRequest, VersionAction,
-};
+use common::api::{ApplicationFilter, ApplicationView, JobStarted, NoQuery, ScaleRequest, VersionAction};
 use common::forge::held::HeldCommit;
 use common::id::{ApplicationId, ApplicationName, VersionNumber};
 use common::rights::UserRole;
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart,
-    Rollback, Scale, StartVersion, StopVersion,
+    Command, DeleteApplication, DeleteWithoutBackup, DeregisterVersion, PromoteVersion, Restart, Rollback, Scale,
+    StartVersion, StopVersion,
 };
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::users::Scope;
@@ -62,13 +59,7 @@ async fn list(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Vec
         });
         adapt_to_caller(state, &call.caller, &mut views);
     });
-    views.retain(|view| {
-        filter
-            .workspace
-            .as_ref()
-            .is_none_or(|stub| *stub == view.workspace)
-            && is_named(view)
-    });
+    views.retain(|view| filter.workspace.as_ref().is_none_or(|stub| *stub == view.workspace) && is_named(view));
     add_overdue(&api, &mut views);
     // Lists of all applications do not need it.
     if filter.name.is_some() {
@@ -93,11 +84,7 @@ fn add_overdue(api: &Api, views: &mut [ApplicationView]) {
     api.read(|state| {
         for view in views {
             view.failing_backups = state.failing_backups(view.id, now);
-            for used in view
-                .versions
-                .iter_mut()
-                .flat_map(|version| &mut version.tools)
-            {
+            for used in view.versions.iter_mut().flat_map(|version| &mut version.tools) {
                 state.assess_tool(view.id, used, now);
             }
         }
@@ -135,11 +122,7 @@ async fn add_usage(api: &Api, views: &mut [ApplicationView]) {
         return;
     };
     let newer = pacemaker_core::cluster::outdated::NewerTools::of(&node_reports);
-    for tool in views
-        .iter_mut()
-        .flat_map(|view| &mut view.versions)
-        .flat_map(|version| &mut version.tools)
-    {
+    for tool in views.iter_mut().flat_map(|view| &mut view.versions).flat_map(|version| &mut version.tools) {
         tool.newer = newer.find(tool);
     }
     let versions = views.iter_mut().flat_map(|view| &mut view.versions);
@@ -196,14 +179,8 @@ async fn restart(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<JobStart
     start_job(&api, call.key, Command::Restart(Restart { application })).await
 }
 
-async fn scale(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, ScaleRequest>,
-) -> ApiResult<ApplicationView> {
-    let command = call.key.once(Command::Scale(Scale {
-        application: call.path,
-        quantities: call.body.quantities,
-    }));
+async fn scale(api: Arc<Api>, call: Call<ApplicationId, NoQuery, ScaleRequest>) -> ApiResult<ApplicationView> {
+    let command = call.key.once(Command::Scale(Scale { application: call.path, quantities: call.body.quantities }));
     api.propose(command).await?;
     find_view(&api, &call.caller, call.path)
 }
@@ -214,8 +191,7 @@ async fn act_on_version(
 ) -> ApiResult<JobStarted> {
     let (application, version, action) = call.path;
     if action == VersionAction::Promote
-        && let Some(started) =
-            retry(&api, (&call.key, &call.headers), application, Some(version)).await?
+        && let Some(started) = retry(&api, (&call.key, &call.headers), application, Some(version)).await?
     {
         return Ok(started);
     }

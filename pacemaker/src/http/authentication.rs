@@ -54,11 +54,7 @@ pub(crate) struct Gate {
 }
 
 /// Passes a request on to its endpoint, or refuses it.
-pub(crate) async fn middleware(
-    State(gate): State<Gate>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn middleware(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
     let method = method_name(request.method());
     let parts = RequestParts::from_request(&request);
     let client_ip = parts.address;
@@ -74,11 +70,7 @@ pub(crate) async fn middleware(
     gate.api
         .metrics
         .requests
-        .get_or_create(&RequestLabel {
-            method,
-            route: gate.route,
-            status: response.status().as_u16(),
-        })
+        .get_or_create(&RequestLabel { method, route: gate.route, status: response.status().as_u16() })
         .inc();
     response
 }
@@ -115,15 +107,9 @@ impl Gate {
         }
     }
 
-    async fn run_handler(
-        &self,
-        caller: &Caller,
-        handler: impl Future<Output = Response>,
-    ) -> Response {
+    async fn run_handler(&self, caller: &Caller, handler: impl Future<Output = Response>) -> Response {
         match (self.waits, caller) {
-            (false, _) => deadline::limit(handler, || self.leader())
-                .await
-                .unwrap_or_else(Failure::into_response),
+            (false, _) => deadline::limit(handler, || self.leader()).await.unwrap_or_else(Failure::into_response),
             (true, Caller::Nobody | Caller::AnyNode) => handler.await,
             (true, Caller::Node(_) | Caller::User(_)) => {
                 revocation::until_revoked(&self.api.replica, caller, handler).await
@@ -211,13 +197,8 @@ impl Gate {
             (Access::Roles(roles) | Access::RolesAnd(roles, _), Caller::Node(identity)) => {
                 roles.iter().any(|role| identity.roles.contains(role))
             }
-            (Access::Keepers(_), Caller::Node(identity)) => {
-                identity.roles.contains(&Role::Pacemaker)
-            }
-            (
-                Access::Anywhere(role) | Access::RolesAnd(_, role) | Access::Keepers(role),
-                Caller::User(user),
-            ) => {
+            (Access::Keepers(_), Caller::Node(identity)) => identity.roles.contains(&Role::Pacemaker),
+            (Access::Anywhere(role) | Access::RolesAnd(_, role) | Access::Keepers(role), Caller::User(user)) => {
                 if user.holder.rights.has_in_any_scope(role) {
                     return Ok(());
                 }
@@ -235,11 +216,7 @@ impl Gate {
             | (Access::User(_) | Access::Anywhere(_), Caller::Node(_) | Caller::AnyNode)
             | (_, Caller::Nobody) => false,
         };
-        if is_allowed {
-            Ok(())
-        } else {
-            Err(caller.forbidden())
-        }
+        if is_allowed { Ok(()) } else { Err(caller.forbidden()) }
     }
 
     /// Checks the user's role for what the path names. What a user may not even see is reported as not found.
@@ -249,9 +226,7 @@ impl Gate {
             self.api.read(|state| {
                 let scope = match resource::from_path(state, self.route, path) {
                     Resource::Nothing => Scope::Cluster,
-                    Resource::Place(scope) if state.allows(rights, UserRole::Viewer, scope) => {
-                        scope
-                    }
+                    Resource::Place(scope) if state.allows(rights, UserRole::Viewer, scope) => scope,
                     // The endpoint says what does not exist.
                     Resource::Unknown if rights.can_see_all() => Scope::Cluster,
                     Resource::Place(_) | Resource::Unknown => return Err(user::not_visible()),
@@ -289,9 +264,7 @@ impl Gate {
             if self.api.tls.is_none() {
                 return Ok(Caller::Nobody);
             }
-            return Err(Failure::unauthenticated(
-                "Present the certificate of a pacemaker.",
-            ));
+            return Err(Failure::unauthenticated("Present the certificate of a pacemaker."));
         };
         if identity.is_expired_at(wall_clock()) {
             return Err(caller::expired(identity));
@@ -310,11 +283,7 @@ impl Gate {
 
     /// The caller that a token identifies. The comparison uses the token's SHA-256, which an attacker cannot steer, so
     /// its duration reveals nothing about a token.
-    async fn bearer(
-        &self,
-        header: &HeaderValue,
-        address: Option<IpAddr>,
-    ) -> Result<Caller, Failure> {
+    async fn bearer(&self, header: &HeaderValue, address: Option<IpAddr>) -> Result<Caller, Failure> {
         let token = secret_of(header, self.is_for_git())
             .filter(|token| token.len() <= TOKEN_MAX_CHARACTERS)
             .ok_or_else(|| Failure::unauthenticated("Send `Authorization: Bearer <token>`."))?;
@@ -338,9 +307,7 @@ impl Gate {
         match known {
             Some(Caller::User(user)) if user.has_expired(wall_clock()) => Err(user::ended(&user)),
             Some(caller) => Ok(caller),
-            None => Err(Failure::unauthenticated(
-                "The token is not known; log in again.",
-            )),
+            None => Err(Failure::unauthenticated("The token is not known; log in again.")),
         }
     }
 }

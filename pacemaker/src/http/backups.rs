@@ -8,8 +8,8 @@ use axum::extract::{Request, State as Extracted};
 use axum::routing::post;
 use common::api::NoQuery;
 use common::api::backups::{
-    BACK_UP_SET, BackupReason, BackupUploaded, RESTORE_SET, RestoreSetRequest, SetAccepted,
-    SetRequest, TEMPORARY, TemporaryRequest, UPLOAD,
+    BACK_UP_SET, BackupReason, BackupUploaded, RESTORE_SET, RestoreSetRequest, SetAccepted, SetRequest, TEMPORARY,
+    TemporaryRequest, UPLOAD,
 };
 use common::api::services::OrderAccepted;
 use common::id::{ApplicationId, ServiceName};
@@ -37,50 +37,29 @@ pub(crate) fn endpoints() -> Vec<Route> {
     ]
 }
 
-async fn temporary(
-    api: Arc<Api>,
-    call: Call<Service, NoQuery, TemporaryRequest>,
-) -> ApiResult<OrderAccepted> {
+async fn temporary(api: Arc<Api>, call: Call<Service, NoQuery, TemporaryRequest>) -> ApiResult<OrderAccepted> {
     let (application, service) = call.path;
     let command = backup_command(call.body.occasion, (application, service.clone()));
     api.propose(call.key.once(command)).await?;
     Ok(last_order(&api, application, &service))
 }
 
-async fn back_up_set(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, SetRequest>,
-) -> ApiResult<SetAccepted> {
-    let command = BackUpSet {
-        application: call.path,
-        is_for_cluster: call.body.is_for_cluster,
-    };
-    api.propose(call.key.once(Command::BackUpSet(command)))
-        .await?;
+async fn back_up_set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> ApiResult<SetAccepted> {
+    let command = BackUpSet { application: call.path, is_for_cluster: call.body.is_for_cluster };
+    api.propose(call.key.once(Command::BackUpSet(command))).await?;
     Ok(last_set(&api, call.path))
 }
 
-async fn restore_set(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, RestoreSetRequest>,
-) -> ApiResult<SetAccepted> {
-    let command = RestoreSet {
-        application: call.path,
-        set: call.body.set,
-    };
-    api.propose(call.key.once(Command::RestoreSet(command)))
-        .await?;
+async fn restore_set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RestoreSetRequest>) -> ApiResult<SetAccepted> {
+    let command = RestoreSet { application: call.path, set: call.body.set };
+    api.propose(call.key.once(Command::RestoreSet(command))).await?;
     Ok(last_set(&api, call.path))
 }
 
 fn last_set(api: &Api, application: ApplicationId) -> SetAccepted {
     let last = api.read(|state| state.applications().get(&application)?.last_set.clone());
     let services = last.unwrap_or_default().services.into_iter();
-    SetAccepted {
-        orders: services
-            .map(|service| (service.clone(), last_order(api, application, &service)))
-            .collect(),
-    }
+    SetAccepted { orders: services.map(|service| (service.clone(), last_order(api, application, &service))).collect() }
 }
 
 async fn upload(
@@ -94,36 +73,23 @@ async fn upload(
     let content = Box::pin(content.map_err(io::Error::other));
     let backups = api.backups();
     let stored = backups.store_upload(application, service.clone(), content);
-    let command = stored
-        .await
-        .map_err(|error| copy_failed(&service, &error))?;
+    let command = stored.await.map_err(|error| copy_failed(&service, &error))?;
     let digest = command.content.digest.clone();
     propose_as(&api, &caller, Command::AddUpload(command)).await?;
     let number = api.read(|state| {
         let backups = state.backups_of(application, &service)?;
-        let matching = backups
-            .kept
-            .iter()
-            .filter(|backup| backup.content.digest == digest);
+        let matching = backups.kept.iter().filter(|backup| backup.content.digest == digest);
         // A command that is repeated after an interruption joins the restore that it has begun.
         let source = backups.wanted.as_ref().and_then(|order| order.source());
-        let running = matching
-            .clone()
-            .find(|backup| source.is_some_and(|source| source.number == backup.number));
-        running
-            .or_else(|| matching.max_by_key(|backup| backup.number))
-            .map(|backup| backup.number)
+        let running = matching.clone().find(|backup| source.is_some_and(|source| source.number == backup.number));
+        running.or_else(|| matching.max_by_key(|backup| backup.number)).map(|backup| backup.number)
     });
     let number = number.ok_or_else(|| deleted(&service))?;
     Ok(Json(BackupUploaded { number }))
 }
 
 /// Makes the final backup of a service that is about to be deleted, and waits for it.
-pub(super) async fn final_backup(
-    api: &Api,
-    caller: &Caller,
-    (application, service): Service,
-) -> ApiResult<()> {
+pub(super) async fn final_backup(api: &Api, caller: &Caller, (application, service): Service) -> ApiResult<()> {
     let command = backup_command(BackupReason::Deletion, (application, service.clone()));
     propose_as(api, caller, command).await?;
     let order = last_order(api, application, &service).order;
@@ -131,11 +97,7 @@ pub(super) async fn final_backup(
 }
 
 fn backup_command(occasion: BackupReason, (application, service): Service) -> Command {
-    Command::OrderBackup(OrderBackup::new(
-        application,
-        service,
-        BackupTask::MakeFor(occasion),
-    ))
+    Command::OrderBackup(OrderBackup::new(application, service, BackupTask::MakeFor(occasion)))
 }
 
 /// Proposes a command in the caller's name, without the request's idempotency key.
@@ -149,21 +111,13 @@ pub(super) async fn propose_as(api: &Api, caller: &Caller, command: Command) -> 
 }
 
 /// The last accepted order.
-pub(super) fn last_order(
-    api: &Api,
-    application: ApplicationId,
-    service: &ServiceName,
-) -> OrderAccepted {
+pub(super) fn last_order(api: &Api, application: ApplicationId, service: &ServiceName) -> OrderAccepted {
     let order = api.read(|state| {
         let backups = state.backups_of(application, service);
         backups.map_or(0, |backups| backups.orders)
     });
     let job = api.read(|state| state.job_of_order(application, service, Some(order)));
-    OrderAccepted {
-        order,
-        at: None,
-        job,
-    }
+    OrderAccepted { order, at: None, job }
 }
 
 /// Waits until an order has ended, and returns its failure. The order continues even if the client disconnects.
@@ -184,12 +138,7 @@ pub(super) async fn wait_for_order(
         if changes.changed().await.is_err() {
             let reason = "This pacemaker is stopping, but the work continues.".to_owned();
             let status = StatusCode::SERVICE_UNAVAILABLE;
-            return Err(Failure::new(
-                status,
-                "stopping",
-                "It is not finished yet.",
-                reason,
-            ));
+            return Err(Failure::new(status, "stopping", "It is not finished yet.", reason));
         }
     }
 }
@@ -204,9 +153,7 @@ pub(super) fn copy_failed(service: &ServiceName, error: &io::Error) -> Failure {
     let detail = format!("`{service}`: {error}.");
     match error.kind() {
         io::ErrorKind::NotFound => Failure::not_found("service_not_found", detail),
-        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
-            Failure::bad_request("content_invalid", detail)
-        }
+        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => Failure::bad_request("content_invalid", detail),
         _ => {
             let title = "The server of the service failed.";
             Failure::bad_gateway("server_unusable", title, detail)

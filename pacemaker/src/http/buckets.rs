@@ -27,20 +27,13 @@ use crate::storage::s3_endpoint::parse_endpoint;
 const UNKNOWN_SHOWN: usize = 1_000;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&BUCKET, view),
-        typed(&SET_BUCKET, set_bucket),
-        typed(&UNKNOWN, unknown),
-        typed(&ADOPT, adopt),
-    ]
+    vec![typed(&BUCKET, view), typed(&SET_BUCKET, set_bucket), typed(&UNKNOWN, unknown), typed(&ADOPT, adopt)]
 }
 
 async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
     Ok(api.read(|state| {
         let buckets = state.buckets();
-        let bucket = buckets
-            .current
-            .and_then(|number| buckets.known.get(&number));
+        let bucket = buckets.current.and_then(|number| buckets.known.get(&number));
         BucketView {
             url: bucket.map(|bucket| bucket.url.clone()),
             keeps_versions: bucket.is_some_and(|bucket| bucket.keeps_versions),
@@ -51,11 +44,7 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<BucketView> {
 /// Tries the bucket out first: the first backup would be too late to find out.
 async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> ApiResult<()> {
     let sealer = &api.context.sealer;
-    let bucket = call
-        .body
-        .bucket
-        .map(|bucket| parse(bucket, sealer))
-        .transpose();
+    let bucket = call.body.bucket.map(|bucket| parse(bucket, sealer)).transpose();
     let mut bucket = bucket.map_err(|reason| Failure::bad_request("bucket_invalid", reason))?;
     let matching = match &mut bucket {
         Some(bucket) => {
@@ -66,16 +55,12 @@ async fn set_bucket(api: Arc<Api>, call: Call<(), NoQuery, BucketRequest>) -> Ap
                     format!("{}: {error}.", bucket.url),
                 )
             })?;
-            bucket.keeps_versions =
-                keeps_versions && api.read(State::protocol).supports(Feature::BucketVersions);
+            bucket.keeps_versions = keeps_versions && api.read(State::protocol).supports(Feature::BucketVersions);
             matching_buckets(&api, &store).await
         }
         None => BTreeSet::new(),
     };
-    let command = Command::KeepBackups(KeepBackups {
-        bucket,
-        same: matching,
-    });
+    let command = Command::KeepBackups(KeepBackups { bucket, same: matching });
     api.submit(call.key.once(command)).await
 }
 
@@ -84,24 +69,10 @@ pub(super) fn is_current(api: &Api, request: BucketRequest) -> bool {
     let sealer = &api.context.sealer;
     let access = |bucket: Bucket| {
         let secret = Digest::of(sealer.open(SECRET, &bucket.secret.0).ok()?.as_bytes());
-        Some((
-            bucket.url,
-            bucket.endpoint,
-            bucket.region,
-            bucket.access_key,
-            secret,
-        ))
+        Some((bucket.url, bucket.endpoint, bucket.region, bucket.access_key, secret))
     };
-    let current = api.read(|state| {
-        state
-            .buckets()
-            .known
-            .get(&state.buckets().current?)
-            .cloned()
-    });
-    let wanted = request
-        .bucket
-        .and_then(|bucket| access(parse(bucket, sealer).ok()?));
+    let current = api.read(|state| state.buckets().known.get(&state.buckets().current?).cloned());
+    let wanted = request.bucket.and_then(|bucket| access(parse(bucket, sealer).ok()?));
     wanted.is_some() && wanted == current.and_then(access)
 }
 
@@ -128,9 +99,7 @@ async fn matching_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
     let samples: BTreeMap<u32, String> = api.read(|state| {
         let needed = state.needed_objects().into_iter();
         let needed = needed.filter(|_| state.supports(Feature::BucketObjects));
-        needed
-            .map(|(number, key)| (number, key.to_owned()))
-            .collect()
+        needed.map(|(number, key)| (number, key.to_owned())).collect()
     });
     let mut matching = BTreeSet::new();
     for (number, key) in samples {
@@ -142,11 +111,7 @@ async fn matching_buckets(api: &Api, store: &Store) -> BTreeSet<u32> {
 }
 
 async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResult<OrderAccepted> {
-    let AdoptRequest {
-        application,
-        service,
-        object: key,
-    } = call.body;
+    let AdoptRequest { application, service, object: key } = call.body;
     let (known, cluster) = buckets(&api);
     let mut found = None;
     // Backups of other clusters are theirs to delete.
@@ -167,10 +132,7 @@ async fn adopt(api: Arc<Api>, call: Call<(), NoQuery, AdoptRequest>) -> ApiResul
     let command = Command::AdoptBackup(AdoptBackup {
         application,
         service: service.clone(),
-        object: UnknownObject {
-            place: BackupLocation::Bucket { number, key },
-            at,
-        },
+        object: UnknownObject { place: BackupLocation::Bucket { number, key }, at },
     });
     api.propose(call.key.once(command)).await?;
     Ok(last_order(&api, application, &service))
@@ -195,13 +157,10 @@ async fn unknown(api: Arc<Api>, _: Call) -> ApiResult<UnknownBackups> {
         };
         match found {
             Ok(found) => all.unknown.extend(found),
-            Err(error) => all
-                .failures
-                .push(format!("could not read {}: {error}", bucket.url)),
+            Err(error) => all.failures.push(format!("could not read {}: {error}", bucket.url)),
         }
     }
-    all.unknown
-        .sort_by(|one, other| (other.at, &other.object).cmp(&(one.at, &one.object)));
+    all.unknown.sort_by(|one, other| (other.at, &other.object).cmp(&(one.at, &one.object)));
     // One bucket may be known under two addresses.
     all.unknown.dedup();
     all.unknown.truncate(UNKNOWN_SHOWN);

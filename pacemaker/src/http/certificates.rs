@@ -47,10 +47,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&RENEW, renew), typed(&PACEMAKERS, list_pacemakers)]
 }
 
-async fn renew(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, CertificateRequest>,
-) -> ApiResult<CertificateAnswer> {
+async fn renew(api: Arc<Api>, call: Call<(), NoQuery, CertificateRequest>) -> ApiResult<CertificateAnswer> {
     let (caller, request) = (call.caller, call.body);
     let node = caller.node().ok_or_else(|| caller.forbidden())?;
     let authority = authority(&api)?;
@@ -58,10 +55,7 @@ async fn renew(
     api.proposer.barrier().await?;
     let (_, certificate) = sign(&api, authority, node, &request.signing_request)?;
     tracing::info!(node = node.0, "renewed a node's certificate");
-    Ok(CertificateAnswer {
-        certificate,
-        pacemakers: pacemakers(&api),
-    })
+    Ok(CertificateAnswer { certificate, pacemakers: pacemakers(&api) })
 }
 
 /// Clients that come through a router keep using it, because they may not reach the pacemakers directly.
@@ -92,41 +86,27 @@ pub(crate) fn sign(
 ) -> ApiResult<(Subject, String)> {
     let found = api.read(|state| {
         let (cluster, _) = state.cluster()?;
-        let subject = Subject {
-            cluster: cluster.to_owned(),
-            node,
-            roles: state.node(node)?.description.roles.clone(),
-        };
+        let subject = Subject { cluster: cluster.to_owned(), node, roles: state.node(node)?.description.roles.clone() };
         Some((subject, state.settings().certificate_ttl))
     });
     let (subject, ttl) = found.ok_or_else(|| missing(node))?;
-    let certificate = authority
-        .sign(signing_request, &subject, wall_clock(), ttl)
-        .map_err(|error| refused(&error))?;
+    let certificate = authority.sign(signing_request, &subject, wall_clock(), ttl).map_err(|error| refused(&error))?;
     Ok((subject, certificate))
 }
 
 /// The refusal of a signing request, or an internal error.
 pub(crate) fn refused(error: &AuthorityError) -> Failure {
     match error {
-        AuthorityError::Request => Failure::unprocessable(
-            "signing_request_invalid",
-            "The signing request is not valid.",
-            error.to_string(),
-        ),
+        AuthorityError::Request => {
+            Failure::unprocessable("signing_request_invalid", "The signing request is not valid.", error.to_string())
+        }
         other => Failure::internal("signing a certificate", other),
     }
 }
 
 /// The addresses of the pacemakers' APIs.
 pub(crate) fn pacemakers(api: &Api) -> Vec<String> {
-    let members: BTreeSet<u64> = api
-        .proposer
-        .group()
-        .members
-        .iter()
-        .map(|member| member.number)
-        .collect();
+    let members: BTreeSet<u64> = api.proposer.group().members.iter().map(|member| member.number).collect();
     let nodes = api.read(pacemaker_core::State::nodes);
     nodes
         .into_iter()
@@ -139,9 +119,7 @@ pub(crate) fn pacemakers(api: &Api) -> Vec<String> {
 /// Puts the public URLs of these pacemakers first. The others stay, for users in the servers' own network.
 fn with_public_urls(api: &Api, mut urls: Vec<String>) -> Vec<String> {
     let nodes = api.read(pacemaker_core::State::nodes);
-    let listed = nodes
-        .iter()
-        .filter(|node| urls.contains(&node.description.api));
+    let listed = nodes.iter().filter(|node| urls.contains(&node.description.api));
     let public: Vec<String> = listed.filter_map(common::node::Node::public_api).collect();
     urls.retain(|url| !public.contains(url));
     [public, urls].concat()

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::routing::get;
 use common::api::cluster::{
-    DOCUMENT, FORGET_HOSTNAME, PEER, PROTOCOL, ProtocolView, READY, REMOVE_MEMBER, SET_HOSTNAME,
-    STATUS, VIEW,
+    DOCUMENT, FORGET_HOSTNAME, PEER, PROTOCOL, ProtocolView, READY, REMOVE_MEMBER, SET_HOSTNAME, STATUS, VIEW,
 };
 use common::api::{ClusterStatus, ClusterView};
 use common::id::{HostPattern, NodeId};
@@ -36,23 +35,14 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn ready(State(api): State<Arc<Api>>) -> ApiResult<&'static str> {
     if api.proposer.is_removed() {
-        return Err(Failure::unavailable(
-            "member_removed",
-            "This pacemaker was removed from the cluster.",
-        ));
+        return Err(Failure::unavailable("member_removed", "This pacemaker was removed from the cluster."));
     }
     api.check_reachable()?;
     if !api.is_ready() {
-        return Err(Failure::unavailable(
-            "not_ready",
-            "This pacemaker is catching up with its log.",
-        ));
+        return Err(Failure::unavailable("not_ready", "This pacemaker is catching up with its log."));
     }
     if !api.proposer.has_leader() {
-        return Err(Failure::unavailable(
-            "no_leader",
-            "There is no leader: too few pacemakers can reach each other.",
-        ));
+        return Err(Failure::unavailable("no_leader", "There is no leader: too few pacemakers can reach each other."));
     }
     Ok("ready\n")
 }
@@ -61,20 +51,16 @@ async fn view(api: Arc<Api>, _: Call) -> ApiResult<ClusterView> {
     let status = api.proposer.status();
     let applied = api.replica.applied();
     api.read(|state| {
-        let (id, hostname) = state.cluster().ok_or_else(|| {
-            Failure::unavailable("not_ready", "The cluster has not been created yet.")
-        })?;
+        let (id, hostname) = state
+            .cluster()
+            .ok_or_else(|| Failure::unavailable("not_ready", "The cluster has not been created yet."))?;
         Ok(ClusterView {
             id: id.to_owned(),
             hostname: hostname.to_owned(),
             console_url: state.console_url(api.routers),
-            public_api: state
-                .node_by_key(&api.node_key)
-                .and_then(|node| state.node(node)?.public_api()),
+            public_api: state.node_by_key(&api.node_key).and_then(|node| state.node(node)?.public_api()),
             former_hostnames: state.old_hostnames().map(str::to_owned).collect(),
-            leader: status
-                .leader
-                .and_then(|leader| node_of(&api, state, leader)),
+            leader: status.leader.and_then(|leader| node_of(&api, state, leader)),
             term: status.term,
             applied,
             release: api.members.version().to_owned(),
@@ -92,9 +78,8 @@ async fn protocol(api: Arc<Api>, _: Call) -> ApiResult<ProtocolView> {
 
 async fn status(api: Arc<Api>, _: Call) -> ApiResult<ClusterStatus> {
     let status = api.members.status().await;
-    let mut status = status.ok_or_else(|| {
-        Failure::unavailable("not_ready", "The cluster has not been created yet.")
-    })?;
+    let mut status =
+        status.ok_or_else(|| Failure::unavailable("not_ready", "The cluster has not been created yet."))?;
     // Without a leader, asking would only wait in vain.
     let reports = match status.leader {
         Some(_) => api.leader.node_reports().await.unwrap_or_default(),
@@ -163,11 +148,9 @@ async fn remove_member(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
 pub(crate) fn removal_failure(error: RemoveError) -> Failure {
     match error {
         RemoveError::NotMember(_) => Failure::not_found("member_not_found", error.to_string()),
-        RemoveError::Refused(reason) => Failure::conflict(
-            "majority_at_risk",
-            "The other pacemakers could not continue without it.",
-            reason,
-        ),
+        RemoveError::Refused(reason) => {
+            Failure::conflict("majority_at_risk", "The other pacemakers could not continue without it.", reason)
+        }
         RemoveError::Propose(error) => error.into(),
     }
 }
@@ -179,8 +162,6 @@ fn node_of(api: &Api, state: &pacemaker_core::State, member: u64) -> Option<Node
         return Some(NodeId(member));
     }
     let nodes = state.nodes();
-    let local_node = nodes
-        .iter()
-        .find(|node| node.description.key == api.node_key);
+    let local_node = nodes.iter().find(|node| node.description.key == api.node_key);
     local_node.map(|node| node.id)
 }

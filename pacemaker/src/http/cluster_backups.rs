@@ -8,14 +8,11 @@ use axum::extract::State;
 use axum::routing::get;
 use common::api::NoQuery;
 use common::api::cluster_backups::{
-    ACCEPT_RISK, CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST,
-    RiskRequest,
+    ACCEPT_RISK, CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST, RiskRequest,
 };
 use common::api::sessions::PASSWORD_MIN_CHARACTERS;
 use common::secret::Secret;
-use pacemaker_core::command::{
-    AcceptRisk, Command, EndClusterBackups, OrderClusterBackup, RecordClusterDownload,
-};
+use pacemaker_core::command::{AcceptRisk, Command, EndClusterBackups, OrderClusterBackup, RecordClusterDownload};
 use pacemaker_core::records::cluster::LockedKey;
 
 use crate::auth::authority::Authority;
@@ -64,26 +61,15 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<ClusterBackupsView> {
     Ok(view)
 }
 
-async fn request_backup(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, ClusterBackupRequest>,
-) -> ApiResult<()> {
-    let ClusterBackupRequest {
-        passphrase,
-        every,
-        with_services,
-    } = call.body;
+async fn request_backup(api: Arc<Api>, call: Call<(), NoQuery, ClusterBackupRequest>) -> ApiResult<()> {
+    let ClusterBackupRequest { passphrase, every, with_services } = call.body;
     let authority = writer(&api)?.authority;
     let key = match passphrase {
         Some(passphrase) => Some(lock_key(authority, passphrase).await?),
         None => None,
     };
     // The salt differs if the request is repeated.
-    let command = Command::OrderClusterBackup(OrderClusterBackup {
-        key,
-        every,
-        with_services,
-    });
+    let command = Command::OrderClusterBackup(OrderClusterBackup { key, every, with_services });
     api.submit(call.key.without_key().once(command)).await
 }
 

@@ -50,11 +50,7 @@ pub(super) fn is_try_out() -> bool {
 impl Api {
     /// Reads the state as it is applied here, or the copy of a dry run.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        if is_dry_run() {
-            COPY.with(|state| read(&state.borrow()))
-        } else {
-            self.replica.read(read)
-        }
+        if is_dry_run() { COPY.with(|state| read(&state.borrow())) } else { self.replica.read(read) }
     }
 
     /// Changes the copy of a dry run. None in a real request.
@@ -65,8 +61,7 @@ impl Api {
     /// Proposes a command, and turns refusals and errors into failures. A dry run applies it to its copy instead.
     pub(super) async fn propose(&self, command: Command) -> ApiResult<Outcome> {
         let is_compared = BASELINES.try_with(|_| ()).is_ok();
-        if !is_compared || is_dry_run() || !self.read(State::protocol).supports(Feature::JobStories)
-        {
+        if !is_compared || is_dry_run() || !self.read(State::protocol).supports(Feature::JobStories) {
             return self.send(command).await;
         }
         // Only the leader refuses a command, because this pacemaker may be behind.
@@ -74,10 +69,7 @@ impl Api {
         let Some(comparison) = rehearsal.and_then(|rehearsal| rehearsal.of_job) else {
             return self.send(command).await;
         };
-        let story = JobStory {
-            comparison,
-            ..JobStory::default()
-        };
+        let story = JobStory { comparison, ..JobStory::default() };
         self.send(command.with_story(story)).await
     }
 
@@ -116,10 +108,7 @@ impl Api {
     async fn rehearse(&self, commands: &[Command]) -> Result<Rehearsal, Rejection> {
         // Without a leader, only the written files are unknown.
         let reports = self.leader.node_reports().await.unwrap_or_default();
-        self.replica
-            .copy()
-            .state
-            .rehearse(commands, self.replica.now(), &reports)
+        self.replica.copy().state.rehearse(commands, self.replica.now(), &reports)
     }
 
     async fn send(&self, command: Command) -> ApiResult<Outcome> {
@@ -137,22 +126,11 @@ impl Api {
 }
 
 /// Answers a request with nothing but its plan and its comparison.
-pub(super) async fn dry_run(
-    extract::State(api): extract::State<Arc<Api>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn dry_run(extract::State(api): extract::State<Arc<Api>>, request: Request, next: Next) -> Response {
     api.catch_up().await;
     let copy = RefCell::new(api.replica.copy().state);
-    let handled = async {
-        (
-            compare(&api, request, next).await,
-            STORY.with(RefCell::take),
-        )
-    };
-    let ((response, comparison), story) = COPY
-        .scope(copy, STORY.scope(RefCell::default(), handled))
-        .await;
+    let handled = async { (compare(&api, request, next).await, STORY.with(RefCell::take)) };
+    let ((response, comparison), story) = COPY.scope(copy, STORY.scope(RefCell::default(), handled)).await;
     let Some(comparison) = comparison else {
         return response;
     };
@@ -178,12 +156,8 @@ pub(super) async fn try_out(
 ) -> Result<(BTreeMap<ApplicationId, NeededPoint>, State, Vec<Difference>), Response> {
     let before = api.replica.copy().state;
     let copy = before.clone();
-    let handled = TRY_OUT.scope((), async {
-        (next.run(request).await, COPY.with(RefCell::take))
-    });
-    let (mut response, after) = COPY
-        .scope(RefCell::new(copy), STORY.scope(RefCell::default(), handled))
-        .await;
+    let handled = TRY_OUT.scope((), async { (next.run(request).await, COPY.with(RefCell::take)) });
+    let (mut response, after) = COPY.scope(RefCell::new(copy), STORY.scope(RefCell::default(), handled)).await;
     match response.extensions_mut().remove() {
         Some(Compared(comparison)) => Ok((before.points_before(&after), after, comparison)),
         None => Err(response),
@@ -202,18 +176,13 @@ pub(super) async fn report(
     };
     let (mut parts, body) = response.into_parts();
     parts.extensions.insert(Compared(comparison.clone()));
-    let bytes = to_bytes(body, usize::MAX)
-        .await
-        .map_err(|error| Failure::internal("adding a comparison", &error))?;
+    let bytes = to_bytes(body, usize::MAX).await.map_err(|error| Failure::internal("adding a comparison", &error))?;
     let Ok(Value::Object(mut members)) = serde_json::from_slice(&bytes) else {
         return Ok(Response::from_parts(parts, bytes.into()));
     };
     members.insert("comparison".to_owned(), json!(comparison));
     parts.headers.remove(http::header::CONTENT_LENGTH);
-    Ok(Response::from_parts(
-        parts,
-        Value::Object(members).to_string().into(),
-    ))
+    Ok(Response::from_parts(parts, Value::Object(members).to_string().into()))
 }
 
 /// Runs the handler. There is no comparison if it fails.
@@ -225,11 +194,6 @@ async fn compare(api: &Api, request: Request, next: Next) -> (Response, Option<V
     }
     // Without a leader, only the written files are unknown.
     let reports = api.leader.node_reports().await.unwrap_or_default();
-    let comparison = api.read(|state| {
-        baselines
-            .iter()
-            .flat_map(|one| one.compare(state, &reports))
-            .collect()
-    });
+    let comparison = api.read(|state| baselines.iter().flat_map(|one| one.compare(state, &reports)).collect());
     (response, Some(comparison))
 }

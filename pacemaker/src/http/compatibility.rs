@@ -19,7 +19,8 @@ pub(super) fn is_from_older_pm(request: &HeaderMap, feature: Feature) -> bool {
 }
 
 /// An old heart ignores `shared_directories` and `keep`, but it runs scripts, and reports their output.
-const REFUSAL: &str = "echo 'the pm of this node is too old for shared directories and kept paths: upgrade it' >&2; exit 1";
+const REFUSAL: &str =
+    "echo 'the pm of this node is too old for shared directories and kept paths: upgrade it' >&2; exit 1";
 
 /// Makes every process with such directories fail at its start, if the heart that sent this request is too old.
 pub(super) fn refuse_new_directories(assignment: &mut Assignment, request: &HeaderMap) {
@@ -27,19 +28,9 @@ pub(super) fn refuse_new_directories(assignment: &mut Assignment, request: &Head
         return;
     }
     let instances = assignment.instances.iter_mut();
-    let instances = instances.map(|one| {
-        (
-            one.keep.is_some() || !one.shared_directories.is_empty(),
-            &mut one.startup,
-        )
-    });
+    let instances = instances.map(|one| (one.keep.is_some() || !one.shared_directories.is_empty(), &mut one.startup));
     let builds = assignment.builds.iter_mut();
-    let builds = builds.map(|one| {
-        (
-            one.keep.is_some() || !one.shared_directories.is_empty(),
-            &mut one.scripts,
-        )
-    });
+    let builds = builds.map(|one| (one.keep.is_some() || !one.shared_directories.is_empty(), &mut one.scripts));
     for (is_too_new, scripts) in instances.chain(builds) {
         if is_too_new {
             *scripts = vec![ShellScript::single(REFUSAL)];
@@ -58,11 +49,7 @@ pub(super) fn close_unsupported(table: &mut RoutingTable, router: ProtocolVersio
 
 /// Removes the backends of restricted routes, for a router that would ignore the restrictions.
 fn close_restricted(table: &mut RoutingTable) {
-    for route in table
-        .routes
-        .values_mut()
-        .filter(|route| !is_default(&route.rules.restrictions))
-    {
+    for route in table.routes.values_mut().filter(|route| !is_default(&route.rules.restrictions)) {
         route.backends.clear();
     }
 }

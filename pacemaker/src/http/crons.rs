@@ -14,9 +14,7 @@ use common::id::{ApplicationId, NodeId, RunId};
 use host::error_chain;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
-use pacemaker_core::command::{
-    AddCron, Command, Outcome, RemoveCron, ResumeCron, StartCronRun, SuspendCron,
-};
+use pacemaker_core::command::{AddCron, Command, Outcome, RemoveCron, ResumeCron, StartCronRun, SuspendCron};
 
 use super::users::invalid;
 use crate::consensus::peer_requests::{ANSWER_TIMEOUT, cron_log_path};
@@ -78,10 +76,7 @@ async fn view(api: Arc<Api>, call: Call<RunId>) -> ApiResult<CronRunView> {
     find_run(&api, call.path)
 }
 
-async fn start(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, CronRequest>,
-) -> ApiResult<CronRunView> {
+async fn start(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CronRequest>) -> ApiResult<CronRunView> {
     let application = call.path;
     let cron = find_newest(&api, application, &call.body.cron).await?;
     let command = Command::StartCronRun(StartCronRun { application, cron });
@@ -140,10 +135,9 @@ pub(crate) async fn read_replica_log(
 ) -> ApiResult<Response> {
     match read(&api, run, query.after).await? {
         Some(bytes) => Ok(log_response(bytes, query.after, false)),
-        None => Err(Failure::not_found(
-            "cron_log_not_found",
-            format!("Pacemaker {} has no log of run {run}.", api.member),
-        )),
+        None => {
+            Err(Failure::not_found("cron_log_not_found", format!("Pacemaker {} has no log of run {run}.", api.member)))
+        }
     }
 }
 
@@ -169,15 +163,12 @@ async fn fetch(api: &Api, node: NodeId, run: RunId, after: u64) -> ApiResult<Opt
         tracing::debug!(%run, node = node.0, reason, "could not fetch the log of a cron run");
         Failure::unavailable(
             "cron_log_unreachable",
-            format!(
-                "The log of run {run} is on pacemaker {node}, which does not answer; try again when it runs."
-            ),
+            format!("The log of run {run} is on pacemaker {node}, which does not answer; try again when it runs."),
         )
     };
     let path = format!("{}?after={after}", cron_log_path(run));
     let request = api.pacemakers.request(&peer, Method::GET, &path);
-    let request =
-        request.map_err(|error| Failure::internal("making a client for a peer", &error))?;
+    let request = request.map_err(|error| Failure::internal("making a client for a peer", &error))?;
     let fetched = request.timeout(ANSWER_TIMEOUT).send().await;
     let fetched = fetched.map_err(|error| unreachable(error_chain(&error)))?;
     match fetched.status() {
@@ -207,8 +198,7 @@ fn log_response(bytes: Vec<u8>, after: u64, is_end: bool) -> Response {
 
 fn all(api: &Api, application: ApplicationId) -> ApiResult<Vec<CronView>> {
     let wall_time = api.wall_clock.now();
-    api.read(|state| state.crons(application, wall_time))
-        .ok_or_else(|| no_application(application))
+    api.read(|state| state.crons(application, wall_time)).ok_or_else(|| no_application(application))
 }
 
 /// Like [`find`], but in the newest state: the cron may have been deployed a moment ago.
@@ -236,24 +226,21 @@ fn find(api: &Api, application: ApplicationId, text: &str) -> ApiResult<CronKey>
             all(api, application)?;
             Err(Failure::not_found(
                 "cron_not_found",
-                format!(
-                    "Application {application} has no cron `{text}`; `pm cron list` lists all."
-                ),
+                format!("Application {application} has no cron `{text}`; `pm cron list` lists all."),
             ))
         }
     }
 }
 
 fn find_run(api: &Api, run: RunId) -> ApiResult<CronRunView> {
-    api.read(|state| state.cron_run_view(run))
-        .ok_or_else(|| {
-            Failure::not_found(
-                "cron_run_not_found",
-                format!(
-                    "There is no run {run}, or it was too old to keep; `pm cron history` lists the runs that were kept."
-                ),
-            )
-        })
+    api.read(|state| state.cron_run_view(run)).ok_or_else(|| {
+        Failure::not_found(
+            "cron_run_not_found",
+            format!(
+                "There is no run {run}, or it was too old to keep; `pm cron history` lists the runs that were kept."
+            ),
+        )
+    })
 }
 
 fn no_application(application: ApplicationId) -> Failure {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use common::api::applications::Observation;
 use common::api::definitions::{
-    CodeRollback, Defined, PUBLISH, PreviewsRequest, PublishRequest, ROLL_BACK_CODE, SET,
-    SET_PREVIEWS, START, STOP, SetRequest, UNDELETE, UndeleteRequest, VALUES,
+    CodeRollback, Defined, PUBLISH, PreviewsRequest, PublishRequest, ROLL_BACK_CODE, SET, SET_PREVIEWS, START, STOP,
+    SetRequest, UNDELETE, UndeleteRequest, VALUES,
 };
 use common::api::settings::SettingChange;
 use common::api::{JobStarted, NoQuery};
@@ -60,10 +60,7 @@ pub(super) fn seal(api: &Api, name: &VariableName, value: &Secret) -> ApiResult<
 
 /// An application and its workspace.
 pub(super) fn find(state: &State, id: ApplicationId) -> ApiResult<(&Application, WorkspaceStub)> {
-    let found = state
-        .applications()
-        .get(&id)
-        .zip(state.scope_names(Scope::Application(id)).0);
+    let found = state.applications().get(&id).zip(state.scope_names(Scope::Application(id)).0);
     found.ok_or_else(|| super::users::unknown_scope(None, Some(id)))
 }
 
@@ -78,20 +75,12 @@ pub(super) async fn define(
 }
 
 pub(super) async fn propose(api: &Api, key: Key, mut define: Define) -> ApiResult<Outcome> {
-    if define.before == define.wanted
-        && matches!(define.operation, Operation::Edit | Operation::Prepare)
-    {
+    if define.before == define.wanted && matches!(define.operation, Operation::Edit | Operation::Prepare) {
         return Ok(Outcome::Done);
     }
     images::pin_definition(api, &mut define).await?;
     if define.wanted.kept_paths() != define.before.kept_paths() {
-        let id = api.read(|state| {
-            Some(
-                state
-                    .deployed_to(&define.workspace, &define.application)?
-                    .id,
-            )
-        });
+        let id = api.read(|state| Some(state.deployed_to(&define.workspace, &define.application)?.id));
         keep::check_new_paths(api, id, &define.wanted.keep).await?;
     }
     define.cron_key = Some(cron_key(true)?);
@@ -100,18 +89,14 @@ pub(super) async fn propose(api: &Api, key: Key, mut define: Define) -> ApiResul
 
 /// The response to a change that may have started a job.
 pub(super) fn defined(outcome: &Outcome) -> Defined {
-    Defined {
-        jobs: Vec::from_iter(job_started(outcome, Vec::new())),
-    }
+    Defined { jobs: Vec::from_iter(job_started(outcome, Vec::new())) }
 }
 
 async fn values(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Overrides> {
     api.read(|state| {
         let version = find(state, call.path)?.0.current_or_newest();
         let types = version.iter().flat_map(|one| &one.spec.instance_types);
-        Ok(types
-            .map(|one| (one.name.clone(), values_of(one)))
-            .collect())
+        Ok(types.map(|one| (one.name.clone(), values_of(one))).collect())
     })
 }
 
@@ -122,30 +107,18 @@ async fn set(api: Arc<Api>, call: Call<ApplicationId, NoQuery, SetRequest>) -> A
         // After a failed first deployment, the values must fit the manifest that is tried again.
         wanted.code = application.current_or_newest().map(Version::code);
         for (position, of) in chosen_types(&wanted, &call.body)?.iter().enumerate() {
-            call.body
-                .image
-                .iter()
-                .try_for_each(|image| wanted.set_image(of, image))?;
-            for (key, value) in call
-                .body
-                .values
-                .iter()
-                .filter(|(key, _)| position == 0 || *key != "port")
-            {
+            call.body.image.iter().try_for_each(|image| wanted.set_image(of, image))?;
+            for (key, value) in call.body.values.iter().filter(|(key, _)| position == 0 || *key != "port") {
                 wanted.set(of, key, value.as_deref())?;
             }
         }
         for volume in &call.body.volumes {
-            let path = KeptPath::in_image(&format!("{volume}/"))
-                .map_err(|error| invalid(error.to_string()))?;
+            let path = KeptPath::in_image(&format!("{volume}/")).map_err(|error| invalid(error.to_string()))?;
             if !path.is_in(&wanted.keep) {
                 wanted.keep.push(path);
             }
         }
-        if let Some(failed) = wanted
-            .code
-            .take_if(|_| application.current.is_none() && call.body.image.is_none())
-        {
+        if let Some(failed) = wanted.code.take_if(|_| application.current.is_none() && call.body.image.is_none()) {
             read_manifest(&failed.manifest, &wanted.overrides)?;
         }
         let operation = if call.body.no_promote {
@@ -171,26 +144,15 @@ fn observation(state: &State, headers: &HeaderMap) -> Option<Observation> {
 }
 
 fn chosen_types(definition: &Definition, request: &SetRequest) -> ApiResult<Vec<InstanceTypeName>> {
-    let all: Vec<_> = definition
-        .types()
-        .filter(|one| one.static_files.is_none())
-        .map(|one| one.name.clone())
-        .collect();
+    let all: Vec<_> = definition.types().filter(|one| one.static_files.is_none()).map(|one| one.name.clone()).collect();
     let chosen = match (&request.instance_type, &request.image) {
         (Some(of), _) => vec![of.clone()],
         (None, Some(image)) => definition.types_for_image(image),
-        (None, None) => all
-            .iter()
-            .filter(|one| all.len() == 1 || one.as_str() == "web")
-            .cloned()
-            .collect(),
+        (None, None) => all.iter().filter(|one| all.len() == 1 || one.as_str() == "web").cloned().collect(),
     };
     if chosen.is_empty() {
         let names: Vec<&str> = all.iter().map(InstanceTypeName::as_str).collect();
-        return Err(invalid(format!(
-            "Choose the instance type with `pm set --type`: {}",
-            names.join(", ")
-        )));
+        return Err(invalid(format!("Choose the instance type with `pm set --type`: {}", names.join(", "))));
     }
     Ok(chosen)
 }
@@ -200,24 +162,14 @@ fn reuse(state: &State, id: ApplicationId, release: &Version) -> ApiResult<Defin
     let (application, workspace) = find(state, id)?;
     let mut wanted = state.definition_of(application);
     wanted.code = Some(release.code());
-    Ok(state.define(
-        &workspace,
-        &application.name,
-        wanted,
-        Operation::Reuse(release.number),
-    )?)
+    Ok(state.define(&workspace, &application.name, wanted, Operation::Reuse(release.number))?)
 }
 
-async fn roll_back_code(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, CodeRollback>,
-) -> ApiResult<JobStarted> {
+async fn roll_back_code(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CodeRollback>) -> ApiResult<JobStarted> {
     let derive = |state: &State| {
         let (application, _) = find(state, call.path)?;
-        let release = call.body.release.map_or_else(
-            || application.previous_code(),
-            |number| application.versions.get(&number),
-        );
+        let release =
+            call.body.release.map_or_else(|| application.previous_code(), |number| application.versions.get(&number));
         let missing = || {
             Failure::conflict(
                 "nothing_to_roll_back",
@@ -240,75 +192,41 @@ pub(super) async fn retry(
 ) -> ApiResult<Option<JobStarted>> {
     api.catch_up().await;
     let outdated = api.read(|state| {
-        let application = state
-            .applications()
-            .get(&id)
-            .filter(|_| state.supports(Feature::Definitions))?;
-        let release = number.map_or_else(
-            || application.current_or_newest(),
-            |number| application.versions.get(&number),
-        )?;
+        let application = state.applications().get(&id).filter(|_| state.supports(Feature::Definitions))?;
+        let release =
+            number.map_or_else(|| application.current_or_newest(), |number| application.versions.get(&number))?;
         let is_due = release.is_untried
             && release.package.is_some()
             && (number.is_none() || application.has_changed_since(release));
         let is_first = application.current.is_none() && release.spec.has_current_plan();
         let observation = observation(state, headers).filter(|_| is_first);
-        is_due.then(|| {
-            reuse(state, id, release).map(|define| Define {
-                observation,
-                ..define
-            })
-        })
+        is_due.then(|| reuse(state, id, release).map(|define| Define { observation, ..define }))
     });
     match outdated {
-        Some(define) => {
-            job_started(&propose(api, key.clone(), define?).await?, Vec::new()).map(Some)
-        }
+        Some(define) => job_started(&propose(api, key.clone(), define?).await?, Vec::new()).map(Some),
         None => Ok(None),
     }
 }
 
-async fn set_stopped(
-    api: Arc<Api>,
-    call: Call<ApplicationId>,
-    is_stopped: bool,
-) -> ApiResult<JobStarted> {
-    let command = Command::SetStopped(SetStopped {
-        application: call.path,
-        is_stopped,
-    });
+async fn set_stopped(api: Arc<Api>, call: Call<ApplicationId>, is_stopped: bool) -> ApiResult<JobStarted> {
+    let command = Command::SetStopped(SetStopped { application: call.path, is_stopped });
     job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }
 
-async fn publish(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, PublishRequest>,
-) -> ApiResult<JobStarted> {
+async fn publish(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PublishRequest>) -> ApiResult<JobStarted> {
     let derive = |state: &State| {
         let ((original, _), to) = (find(state, call.path)?, &call.body.workspace);
         may_deploy(state, &call.caller, to, &original.name)?;
         if original.current.is_none() || original.serves.is_some() {
-            return Err(invalid(
-                "Only an application with a current release can be published.",
-            ));
+            return Err(invalid("Only an application with a current release can be published."));
         }
-        let wanted = state
-            .definition(to, &original.name)
-            .published(state.definition_of(original));
-        Ok(state.define(
-            to,
-            &original.name,
-            wanted,
-            Operation::Transfer(DataSource::Published(call.path)),
-        )?)
+        let wanted = state.definition(to, &original.name).published(state.definition_of(original));
+        Ok(state.define(to, &original.name, wanted, Operation::Transfer(DataSource::Published(call.path)))?)
     };
     job_started(&define(&api, call.key, derive).await?, Vec::new())
 }
 
-async fn undelete(
-    api: Arc<Api>,
-    call: Call<WorkspaceStub, NoQuery, UndeleteRequest>,
-) -> ApiResult<JobStarted> {
+async fn undelete(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, UndeleteRequest>) -> ApiResult<JobStarted> {
     let (workspace, name) = (&call.path, &call.body.application);
     let derive = |state: &State| {
         Ok(state.define(
@@ -321,25 +239,13 @@ async fn undelete(
     job_started(&define(&api, call.key, derive).await?, Vec::new())
 }
 
-async fn set_previews(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, PreviewsRequest>,
-) -> ApiResult<Defined> {
+async fn set_previews(api: Arc<Api>, call: Call<ApplicationId, NoQuery, PreviewsRequest>) -> ApiResult<Defined> {
     let derive = |state: &State| {
         let (application, workspace) = find(state, call.path)?;
         let mut wanted = state.definition_of(application);
         let previews = &mut wanted.previews;
-        for SettingChange {
-            name,
-            value,
-            is_secret,
-            ..
-        } in &call.body.variables
-        {
-            let was_secret = matches!(
-                previews.variables.remove(name.as_str()),
-                Some(Value::Secret(_))
-            );
+        for SettingChange { name, value, is_secret, .. } in &call.body.variables {
+            let was_secret = matches!(previews.variables.remove(name.as_str()), Some(Value::Secret(_)));
             let value = match value {
                 Some(value) if *is_secret || was_secret => Value::Secret(seal(&api, name, value)?),
                 Some(value) => Value::Plain(value.reveal().to_owned()),
@@ -363,15 +269,11 @@ pub(super) fn check_scrub(state: &State, caller: &Caller, define: &Define) -> Ap
     if scrub.is_none() || *scrub == define.before.previews.scrub {
         return Ok(());
     }
-    let scope = state
-        .deployment_scope(&define.workspace, &define.application)
-        .unwrap_or(Scope::Cluster);
+    let scope = state.deployment_scope(&define.workspace, &define.application).unwrap_or(Scope::Cluster);
     if !caller.has_role(state, UserRole::Operator, scope) {
         let reason = "To give previews a copy of the data, you need the role `operator`.";
         return Err(Failure::token_forbids(reason));
     }
     let application = state.deployed_to(&define.workspace, &define.application);
-    Ok(application
-        .into_iter()
-        .try_for_each(|one| state.check_scrub(one, &define.wanted))?)
+    Ok(application.into_iter().try_for_each(|one| state.check_scrub(one, &define.wanted))?)
 }

@@ -17,8 +17,7 @@ use common::secret::Secret;
 use pacemaker_core::State;
 use pacemaker_core::command::{Command, CommitPackage, Deployed, Outcome};
 use pacemaker_core::deployment::{
-    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment,
-    ResolvedImages, Surroundings,
+    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, ResolvedImages, Surroundings,
 };
 use pacemaker_core::records::settings::Sealed;
 use pacemaker_core::records::users::Scope;
@@ -38,36 +37,21 @@ use crate::http::{Api, definitions, images, packages};
 const ATTEMPTS: usize = 3;
 
 /// Deploys an uploaded source.
-pub(crate) async fn create(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, DeployRequest>,
-) -> ApiResult<JobStarted> {
+pub(crate) async fn create(api: Arc<Api>, call: Call<(), NoQuery, DeployRequest>) -> ApiResult<JobStarted> {
     let mut submission = Submission::of_upload(&api, call.body)?;
-    submission.options.is_observed_by_caller =
-        is_from_older_pm(&call.headers, Feature::FirstStarts);
+    submission.options.is_observed_by_caller = is_from_older_pm(&call.headers, Feature::FirstStarts);
     deploy(&api, &call.caller, call.key, submission).await
 }
 
 /// Deploys the current version to another workspace, without building it again.
-pub(crate) async fn copy(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, CopyRequest>,
-) -> ApiResult<JobStarted> {
+pub(crate) async fn copy(api: Arc<Api>, call: Call<ApplicationId, NoQuery, CopyRequest>) -> ApiResult<JobStarted> {
     let (id, body) = (call.path, call.body);
-    let source = if body.with_settings {
-        CodeSource::PromotionWithSettings(id)
-    } else {
-        CodeSource::Promotion(id)
-    };
+    let source = if body.with_settings { CodeSource::PromotionWithSettings(id) } else { CodeSource::Promotion(id) };
     let submission = Submission {
         id: request::id_of(&("copy", id, &body))?,
         workspace: body.workspace,
         content: current(&api, id)?,
-        options: DeploymentOptions {
-            source,
-            promote: true,
-            ..DeploymentOptions::default()
-        },
+        options: DeploymentOptions { source, promote: true, ..DeploymentOptions::default() },
         plan: Vec::new(),
         confirms: body.confirms,
     };
@@ -82,18 +66,10 @@ pub(crate) async fn rebuild(
     let (id, body) = (call.path, call.body);
     let submission = Submission {
         id: request::id_of(&("rebuild", id, &body))?,
-        content: Deployed {
-            package: None,
-            ..current(&api, id)?
-        },
-        workspace: api
-            .read(|state| definitions::find(state, id).map(|(_, workspace)| workspace))?,
+        content: Deployed { package: None, ..current(&api, id)? },
+        workspace: api.read(|state| definitions::find(state, id).map(|(_, workspace)| workspace))?,
         options: DeploymentOptions {
-            source: if body.pull {
-                CodeSource::Pull
-            } else {
-                CodeSource::Rebuild
-            },
+            source: if body.pull { CodeSource::Pull } else { CodeSource::Rebuild },
             promote: body.promote,
             // Only a build without the cache pulls the base images of Dockerfiles again.
             clean: body.clean || body.pull,
@@ -115,12 +91,7 @@ fn current(api: &Api, application: ApplicationId) -> ApiResult<Deployed> {
 }
 
 /// Checks a deployment, derives it, and proposes it.
-async fn deploy(
-    api: &Api,
-    caller: &Caller,
-    key: Key,
-    mut submission: Submission,
-) -> ApiResult<JobStarted> {
+async fn deploy(api: &Api, caller: &Caller, key: Key, mut submission: Submission) -> ApiResult<JobStarted> {
     let mut plan = std::mem::take(&mut submission.plan);
     let confirms = submission.confirms.take();
     let request = submission.complete(api).await?;
@@ -134,27 +105,16 @@ async fn deploy(
     check_source(api, caller, &request).await?;
     let running = Api::change_copy(|state| state.set_aside_job(workspace, name)).flatten();
     plan.extend(running.map(|job| {
-        PlanItem::notice(format!(
-            "job {job} is still running, so this compares with the release before it"
-        ))
+        PlanItem::notice(format!("job {job} is still running, so this compares with the release before it"))
     }));
 
     let (mut images, mut attempts) = (ResolvedImages::new(), 1);
     loop {
-        let DerivedDeployment {
-            mut commands,
-            notices,
-            mut story,
-        } = derive(api, &request, &mut images).await?;
+        let DerivedDeployment { mut commands, notices, mut story } = derive(api, &request, &mut images).await?;
         story.plan.splice(..0, plan.clone());
         let last = commands.pop().map(|command| key.clone().once(command));
-        let earlier = commands
-            .into_iter()
-            .map(|command| key.clone().without_key().once(command));
-        match api
-            .propose_job(earlier.chain(last).collect(), story, confirms.as_ref())
-            .await
-        {
+        let earlier = commands.into_iter().map(|command| key.clone().without_key().once(command));
+        match api.propose_job(earlier.chain(last).collect(), story, confirms.as_ref()).await {
             Err(failure) if failure.is_stale() && attempts < ATTEMPTS => attempts += 1,
             outcome => return job_started(&outcome?, notices),
         }
@@ -170,57 +130,31 @@ async fn check_source(api: &Api, caller: &Caller, request: &DeploymentRequest) -
     if !is_dry_run() || is_try_out() {
         packages::check_usable(api, caller, source).await?;
     } else if !api.read(|state| state.has_package(source)) {
-        let package = PackageReference {
-            digest: source.clone(),
-            size: 1,
-        };
-        api.propose(Command::CommitPackage(CommitPackage { package }))
-            .await?;
+        let package = PackageReference { digest: source.clone(), size: 1 };
+        api.propose(Command::CommitPackage(CommitPackage { package })).await?;
     }
     Ok(())
 }
 
 /// Derives a deployment from the state as it is now, and looks up the images that this asks for.
-async fn derive(
-    api: &Api,
-    request: &DeploymentRequest,
-    images: &mut ResolvedImages,
-) -> ApiResult<DerivedDeployment> {
+async fn derive(api: &Api, request: &DeploymentRequest, images: &mut ResolvedImages) -> ApiResult<DerivedDeployment> {
     // Without a leader, the proposal fails with the better message.
     let reports = &api.reports().await.unwrap_or_default();
     loop {
         let derived = api.read(|state| {
-            let open =
-                &|name: &str, Sealed(sealed): &Sealed| api.context.sealer.open(name, sealed).ok();
-            state.derive_deployment(
-                request,
-                Surroundings {
-                    reports,
-                    images,
-                    open,
-                },
-            )
+            let open = &|name: &str, Sealed(sealed): &Sealed| api.context.sealer.open(name, sealed).ok();
+            state.derive_deployment(request, Surroundings { reports, images, open })
         });
         match derived {
             Ok(derived) => return Ok(derived),
             Err(DeploymentError::ImagesNeeded(lookups)) => {
-                let found = Box::pin(look_up(
-                    &api.context,
-                    &request.workspace,
-                    lookups,
-                    &BTreeSet::new(),
-                ))
-                .await;
+                let found = Box::pin(look_up(&api.context, &request.workspace, lookups, &BTreeSet::new())).await;
                 images.extend(found.map_err(|error| images::refusal(&error))?);
             }
             Err(DeploymentError::Refused(rejection)) => return Err(rejection.into()),
             Err(DeploymentError::Volumes(error)) => return Err(images::refusal(&error)),
             Err(DeploymentError::Unchanged(reason)) => {
-                return Err(Failure::conflict(
-                    "unchanged",
-                    "Nothing has changed.",
-                    reason,
-                ));
+                return Err(Failure::conflict("unchanged", "Nothing has changed.", reason));
             }
         }
     }
@@ -257,18 +191,8 @@ pub(super) fn cron_key(is_seed: bool) -> ApiResult<Secret> {
 
 /// The answer to a command that started a job.
 pub(crate) fn job_started(outcome: &Outcome, notices: Vec<Notice>) -> ApiResult<JobStarted> {
-    let &Outcome::Job {
-        job,
-        application,
-        version,
-    } = outcome
-    else {
+    let &Outcome::Job { job, application, version } = outcome else {
         return Err(unexpected_outcome());
     };
-    Ok(JobStarted {
-        job,
-        application,
-        version,
-        notices,
-    })
+    Ok(JobStarted { job, application, version, notices })
 }

@@ -21,10 +21,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<DnsZoneView>> {
     Ok(api.read(|state| {
         let zones = state.certificates().zones.iter();
-        let views = zones.map(|(name, zone)| DnsZoneView {
-            zone: name.clone(),
-            provider: zone.provider.name().to_owned(),
-        });
+        let views =
+            zones.map(|(name, zone)| DnsZoneView { zone: name.clone(), provider: zone.provider.name().to_owned() });
         views.collect()
     }))
 }

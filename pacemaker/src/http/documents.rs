@@ -26,10 +26,10 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 /// The applications for which the caller is a developer, without managed servers.
 fn readable<'a>(state: &'a State, caller: &'a Caller) -> impl Iterator<Item = &'a Application> {
-    state.applications().values().filter(|one| {
-        one.serves.is_none()
-            && caller.has_role(state, UserRole::Developer, Scope::Application(one.id))
-    })
+    state
+        .applications()
+        .values()
+        .filter(|one| one.serves.is_none() && caller.has_role(state, UserRole::Developer, Scope::Application(one.id)))
 }
 
 async fn export(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<Document> {
@@ -38,14 +38,9 @@ async fn export(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<D
     api.read(|state| {
         let scope = state.workspace_scope(&workspace);
         let chosen = readable(state, &call.caller).filter(|one| {
-            scope == Some(Scope::Workspace(one.workspace))
-                && name.as_ref().is_none_or(|name| one.name.is_same(name))
+            scope == Some(Scope::Workspace(one.workspace)) && name.as_ref().is_none_or(|name| one.name.is_same(name))
         });
-        Ok(Document {
-            applications: chosen
-                .map(|one| (one.name.clone(), state.definition_of(one).export()))
-                .collect(),
-        })
+        Ok(Document { applications: chosen.map(|one| (one.name.clone(), state.definition_of(one).export())).collect() })
     })
 }
 
@@ -53,9 +48,8 @@ async fn export(api: Arc<Api>, call: Call<(), ApplicationFilter>) -> ApiResult<D
 async fn apply(api: Arc<Api>, call: Call<(), NoQuery, ApplyRequest>) -> ApiResult<Defined> {
     api.catch_up().await;
     let names = call.body.document.applications.keys();
-    let commands: Vec<Define> = names
-        .map(|name| api.read(|state| derive(state, &call.caller, &call.body, name)))
-        .collect::<ApiResult<_>>()?;
+    let commands: Vec<Define> =
+        names.map(|name| api.read(|state| derive(state, &call.caller, &call.body, name))).collect::<ApiResult<_>>()?;
     let mut jobs = Vec::new();
     for define in commands {
         jobs.extend(defined(&propose(&api, call.key.clone().without_key(), define).await?).jobs);
@@ -63,16 +57,8 @@ async fn apply(api: Arc<Api>, call: Call<(), NoQuery, ApplyRequest>) -> ApiResul
     Ok(Defined { jobs })
 }
 
-fn derive(
-    state: &State,
-    caller: &Caller,
-    request: &ApplyRequest,
-    name: &ApplicationName,
-) -> ApiResult<Define> {
-    let (workspace, document) = (
-        &request.workspace,
-        request.document.applications[name].clone(),
-    );
+fn derive(state: &State, caller: &Caller, request: &ApplyRequest, name: &ApplicationName) -> ApiResult<Define> {
+    let (workspace, document) = (&request.workspace, request.document.applications[name].clone());
     may_deploy(state, caller, workspace, name)?;
     let mut wanted = state.definition(workspace, name);
     if let Some(id) = &document.code
@@ -81,27 +67,16 @@ fn derive(
         let releases = readable(state, caller)
             .filter(|one| one.name.is_same(name.as_str()))
             .flat_map(|one| one.versions.values().rev());
-        let found = releases
-            .map(Version::code)
-            .find(|code| code.package.is_some() && code.id() == *id);
+        let found = releases.map(Version::code).find(|code| code.package.is_some() && code.id() == *id);
         wanted.code = Some(found.ok_or_else(|| {
-            invalid(format!(
-                "No release of `{name}` has the code {id:.16}: deploy it, or leave out `code`."
-            ))
+            invalid(format!("No release of `{name}` has the code {id:.16}: deploy it, or leave out `code`."))
         })?);
     }
-    let unmentioned = if request.prune {
-        Unmentioned::Prune
-    } else {
-        Unmentioned::Keep
-    };
-    let define = wanted
-        .applied(document, unmentioned)
-        .and_then(|wanted| state.define(workspace, name, wanted, Operation::Edit));
-    let define = define.map_err(|rejection| Rejection {
-        message: format!("`{name}`: {}", rejection.message),
-        ..rejection
-    })?;
+    let unmentioned = if request.prune { Unmentioned::Prune } else { Unmentioned::Keep };
+    let define =
+        wanted.applied(document, unmentioned).and_then(|wanted| state.define(workspace, name, wanted, Operation::Edit));
+    let define =
+        define.map_err(|rejection| Rejection { message: format!("`{name}`: {}", rejection.message), ..rejection })?;
     check_scrub(state, caller, &define)?;
     Ok(define)
 }

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use common::api::NoQuery;
-use common::api::domains::{
-    ADD, AddDomain as AddDomainRequest, CHECK, DomainChecked, DomainView, LIST, REMOVE,
-};
+use common::api::domains::{ADD, AddDomain as AddDomainRequest, CHECK, DomainChecked, DomainView, LIST, REMOVE};
 use common::id::{ApplicationId, HostPattern};
 use pacemaker_core::command::{AddDomain, Command, RemoveDomain};
 use pacemaker_core::records::certificates::Authority;
@@ -19,12 +17,7 @@ use crate::http::error::{ApiResult, Failure};
 const HTTP_PORT: u16 = 80;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&LIST, list),
-        typed(&ADD, add),
-        typed(&REMOVE, remove),
-        typed(&CHECK, check),
-    ]
+    vec![typed(&LIST, list), typed(&ADD, add), typed(&REMOVE, remove), typed(&CHECK, check)]
 }
 
 async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<DomainView>> {
@@ -39,10 +32,7 @@ fn find(api: &Api, application: ApplicationId) -> ApiResult<Vec<DomainView>> {
     })
 }
 
-async fn add(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, HostPattern), NoQuery, AddDomainRequest>,
-) -> ApiResult<()> {
+async fn add(api: Arc<Api>, call: Call<(ApplicationId, HostPattern), NoQuery, AddDomainRequest>) -> ApiResult<()> {
     let (application, name) = call.path;
     let command = Command::AddDomain(AddDomain {
         application,
@@ -59,10 +49,7 @@ async fn remove(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiR
     api.submit(call.key.once(command)).await
 }
 
-async fn check(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, HostPattern)>,
-) -> ApiResult<DomainChecked> {
+async fn check(api: Arc<Api>, call: Call<(ApplicationId, HostPattern)>) -> ApiResult<DomainChecked> {
     let (application, name) = call.path;
     let name = name.as_str();
     // It may have been added a moment ago, through another pacemaker.
@@ -74,11 +61,7 @@ async fn check(
         return Err(Failure::not_found("domain_not_found", reason));
     };
     if domain.is_unanswered {
-        return Ok(DomainChecked {
-            addresses: Vec::new(),
-            routers: Vec::new(),
-            missing: domain.failure,
-        });
+        return Ok(DomainChecked { addresses: Vec::new(), routers: Vec::new(), missing: domain.failure });
     }
     let (cluster, port, routers) = api.read(|state| {
         let port = match &state.certificates().authority {
@@ -91,11 +74,7 @@ async fn check(
     let ports = api.read(|state| state.router_ports(api.routers)).http;
     // A lookup can take ten seconds, so clients would not wait for two in a row.
     let (found, is_at_other_port) = tokio::join!(resolve(name, port, &cluster), async {
-        ports != port
-            && matches!(
-                resolve(name, ports, &cluster).await.resolution,
-                Resolution::Here(_)
-            )
+        ports != port && matches!(resolve(name, ports, &cluster).await.resolution, Resolution::Here(_))
     });
     let mut missing = found.missing(name, port, &routers);
     if missing.is_some() && is_at_other_port {

@@ -39,10 +39,7 @@ impl Route {
 
 /// The declaration of an endpoint, with its types as schemas.
 #[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "they are independent properties"
-)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent properties")]
 pub(crate) struct EndpointDeclaration {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
@@ -63,8 +60,7 @@ pub(crate) struct EndpointDeclaration {
 impl EndpointDeclaration {
     /// Its policy for protected applications. By default, a request waits for an approver.
     pub(crate) fn policy(&self) -> Policy {
-        Policy::declared(self.method, self.path, self.access)
-            .unwrap_or(Policy::Waits(Subject::Cluster))
+        Policy::declared(self.method, self.path, self.access).unwrap_or(Policy::Waits(Subject::Cluster))
     }
 }
 
@@ -129,9 +125,7 @@ impl BodyFormat for Octets {
 }
 
 impl EndpointDeclaration {
-    fn of<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(
-        endpoint: &'static Endpoint<P, Q, B, A>,
-    ) -> Self {
+    fn of<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(endpoint: &'static Endpoint<P, Q, B, A>) -> Self {
         let mut responses = vec![ResponseSpec {
             status: endpoint.status,
             body: A::SHAPE,
@@ -209,9 +203,7 @@ impl FromBody for () {
 
 impl<T: DeserializeOwned + Send> FromBody for api::Json<T> {
     async fn read(request: Request) -> ApiResult<T> {
-        Json::from_request(request, &())
-            .await
-            .map(|Json(body)| body)
+        Json::from_request(request, &()).await.map(|Json(body)| body)
     }
 }
 
@@ -253,8 +245,7 @@ where
 }
 
 /// A typed handler without its types, so that axum's code is compiled once, and not for each endpoint.
-type ErasedHandler =
-    Arc<dyn Fn(Arc<Api>, Request) -> BoxFuture<'static, ApiResult<Response>> + Send + Sync>;
+type ErasedHandler = Arc<dyn Fn(Arc<Api>, Request) -> BoxFuture<'static, ApiResult<Response>> + Send + Sync>;
 
 fn serve(method: Method, status: u16, handler: ErasedHandler) -> MethodRouter<Arc<Api>> {
     let status = StatusCode::from_u16(status).unwrap_or_default();
@@ -278,11 +269,7 @@ where
     let Path(path) = Path::from_request_parts(&mut parts, &()).await?;
     let Query(query) = Query::from_request_parts(&mut parts, &()).await?;
     let caller = Caller::from_request_parts(&mut parts, &()).await?;
-    let key = if takes_key {
-        Key::from_request_parts(&mut parts, &()).await?
-    } else {
-        Key::default()
-    };
+    let key = if takes_key { Key::from_request_parts(&mut parts, &()).await? } else { Key::default() };
     let sender = parts.extensions.get().copied().unwrap_or_default();
     let headers = parts.headers.clone();
     let is_local_read = parts.extensions.get::<LocalRead>().is_some();
@@ -303,10 +290,7 @@ pub(crate) fn raw<P, Q: JsonSchema, B: BodyFormat, A: BodyFormat>(
     endpoint: &'static Endpoint<P, Q, B, A>,
     handler: MethodRouter<Arc<Api>>,
 ) -> Route {
-    Route {
-        declared: EndpointDeclaration::of(endpoint),
-        handler,
-    }
+    Route { declared: EndpointDeclaration::of(endpoint), handler }
 }
 
 fn filter(method: Method) -> MethodFilter {

@@ -29,12 +29,7 @@ pub(crate) type ApiResult<T> = Result<T, Failure>;
 
 impl Failure {
     /// A failure with these words; `detail` may be empty.
-    pub(crate) fn new(
-        status: StatusCode,
-        code: &str,
-        title: &str,
-        detail: impl Into<String>,
-    ) -> Self {
+    pub(crate) fn new(status: StatusCode, code: &str, title: &str, detail: impl Into<String>) -> Self {
         Self {
             problem: Box::new(Problem::new(status.as_u16(), code, title, detail)),
             headers: HeaderMap::new(),
@@ -48,9 +43,7 @@ impl Failure {
         let seen = other.filter(|other| caller.has_role(state, UserRole::Viewer, *other));
         if let Some((Some(workspace), Some(name))) = seen.map(|one| state.scope_names(one)) {
             let detail = &mut self.problem.detail;
-            detail.push_str(&format!(
-                " (the other application is `{name}` in workspace `{workspace}`)"
-            ));
+            detail.push_str(&format!(" (the other application is `{name}` in workspace `{workspace}`)"));
         }
         self
     }
@@ -79,8 +72,7 @@ impl Failure {
 
     /// The same with a text, unless it has characters that no header may have.
     pub(crate) fn with_text_header(mut self, name: HeaderName, text: &str) -> Self {
-        self.headers
-            .extend(HeaderValue::try_from(text).map(|value| (name, value)));
+        self.headers.extend(HeaderValue::try_from(text).map(|value| (name, value)));
         self
     }
 
@@ -116,20 +108,12 @@ impl Failure {
 
     /// No endpoint has this path.
     pub(crate) fn no_such_path() -> Self {
-        Self::not_found(
-            "path_not_found",
-            "The API has no such path; /v1/openapi.json lists all paths.",
-        )
+        Self::not_found("path_not_found", "The API has no such path; /v1/openapi.json lists all paths.")
     }
 
     /// The request is not valid.
     pub(crate) fn bad_request(code: &str, detail: impl Into<String>) -> Self {
-        Self::new(
-            StatusCode::BAD_REQUEST,
-            code,
-            "The request is not valid.",
-            detail,
-        )
+        Self::new(StatusCode::BAD_REQUEST, code, "The request is not valid.", detail)
     }
 
     /// The manifest has faults.
@@ -159,15 +143,9 @@ impl Failure {
 
     /// The caller has no valid token.
     pub(crate) fn unauthenticated(detail: &str) -> Self {
-        let mut failure = Self::new(
-            StatusCode::UNAUTHORIZED,
-            "unauthenticated",
-            "A valid bearer token is needed.",
-            detail,
-        );
-        failure
-            .headers
-            .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        let mut failure =
+            Self::new(StatusCode::UNAUTHORIZED, "unauthenticated", "A valid bearer token is needed.", detail);
+        failure.headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         failure
     }
 
@@ -183,13 +161,8 @@ impl Failure {
 
     /// The request will succeed later.
     pub(crate) fn unavailable(code: &str, detail: impl Into<String>) -> Self {
-        Self::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            code,
-            "The pacemaker cannot answer now.",
-            detail,
-        )
-        .with_header(RETRY_AFTER, 1)
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, code, "The pacemaker cannot answer now.", detail)
+            .with_header(RETRY_AFTER, 1)
     }
 
     /// The answer in a form that git shows to people, and that makes it ask for a password if one is needed.
@@ -201,10 +174,7 @@ impl Failure {
         let text = format!("{title} {detail}\n").trim_start().to_owned();
         let mut response = self.into_response();
         let headers = response.headers_mut();
-        headers.insert(
-            CONTENT_TYPE,
-            HeaderValue::from_static("text/plain; charset=utf-8"),
-        );
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         if headers.contains_key(WWW_AUTHENTICATE) {
             let realm = "Basic realm=\"Paasmaker; the password is a token\"";
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static(realm));
@@ -227,10 +197,8 @@ impl Failure {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let status =
-            StatusCode::from_u16(self.problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let body = serde_json::to_vec(&self.problem)
-            .expect("a problem holds text and numbers, which JSON can hold");
+        let status = StatusCode::from_u16(self.problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let body = serde_json::to_vec(&self.problem).expect("a problem holds text and numbers, which JSON can hold");
         let mut response = (status, body).into_response();
         let headers = response.headers_mut();
         headers.extend(self.headers);
@@ -242,10 +210,7 @@ impl IntoResponse for Failure {
 impl From<Rejection> for Failure {
     fn from(rejection: Rejection) -> Self {
         let (status, title) = describe(rejection.code);
-        Self {
-            other: rejection.other,
-            ..Self::new(status, &name_of(rejection.code), title, rejection.message)
-        }
+        Self { other: rejection.other, ..Self::new(status, &name_of(rejection.code), title, rejection.message) }
     }
 }
 

@@ -94,13 +94,8 @@ fn describe_error(error: &JsonRejection) -> String {
         }
         cause = error.source();
     }
-    let location = location.map_or_else(
-        || "The body".to_owned(),
-        |path| format!("`{path}` in the body"),
-    );
-    format!(
-        "{location} is incomplete or has a value that is not valid; /v1/openapi.json has its schema."
-    )
+    let location = location.map_or_else(|| "The body".to_owned(), |path| format!("`{path}` in the body"));
+    format!("{location} is incomplete or has a value that is not valid; /v1/openapi.json has its schema.")
 }
 
 /// The body as bytes.
@@ -111,30 +106,22 @@ impl<S: Send + Sync> FromRequest<S> for Raw {
     type Rejection = Failure;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Failure> {
-        Bytes::from_request(request, state)
-            .await
-            .map(Self)
-            .map_err(|error| body_failure(&error))
+        Bytes::from_request(request, state).await.map(Self).map_err(|error| body_failure(&error))
     }
 }
 
 fn body_failure(error: &BytesRejection) -> Failure {
     match error {
-        BytesRejection::FailedToBufferBody(FailedToBufferBody::LengthLimitError(_)) => {
-            Failure::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                "body_too_large",
-                "The body is too large.",
-                format!(
-                    "The body is too large: at most {} bytes are allowed, or {REPORT_MAX_BYTES} for a report.",
-                    common::api::BODY_MAX_BYTES
-                ),
-            )
-        }
-        _ => Failure::bad_request(
-            "body_broken_off",
-            "The connection broke before the whole body had arrived.",
+        BytesRejection::FailedToBufferBody(FailedToBufferBody::LengthLimitError(_)) => Failure::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "body_too_large",
+            "The body is too large.",
+            format!(
+                "The body is too large: at most {} bytes are allowed, or {REPORT_MAX_BYTES} for a report.",
+                common::api::BODY_MAX_BYTES
+            ),
         ),
+        _ => Failure::bad_request("body_broken_off", "The connection broke before the whole body had arrived."),
     }
 }
 
@@ -170,10 +157,7 @@ impl Key {
 
     /// Drops the client's key, for a command that is proposed again when the request is repeated.
     pub(crate) fn without_key(self) -> Self {
-        Self {
-            client_key: None,
-            ..self
-        }
+        Self { client_key: None, ..self }
     }
 
     /// The client's key as the state stores it, apart from those of other tokens.
@@ -206,23 +190,15 @@ impl<S: Send + Sync> FromRequestParts<S> for Key {
         let by = parts.extensions.get::<Caller>().and_then(Caller::author);
         let token = parts.extensions.get::<Caller>().and_then(Caller::token);
         let Some(value) = parts.headers.get(IDEMPOTENCY_KEY) else {
-            return Ok(Self {
-                client_key: None,
-                by,
-                token,
-            });
+            return Ok(Self { client_key: None, by, token });
         };
         match value.to_str() {
-            Ok(key) if !key.is_empty() && key.len() <= KEY_MAX_CHARACTERS => Ok(Self {
-                client_key: Some(key.to_owned()),
-                by,
-                token,
-            }),
+            Ok(key) if !key.is_empty() && key.len() <= KEY_MAX_CHARACTERS => {
+                Ok(Self { client_key: Some(key.to_owned()), by, token })
+            }
             _ => Err(Failure::bad_request(
                 "idempotency_key_invalid",
-                format!(
-                    "`Idempotency-Key` must have 1 to {KEY_MAX_CHARACTERS} visible ASCII characters."
-                ),
+                format!("`Idempotency-Key` must have 1 to {KEY_MAX_CHARACTERS} visible ASCII characters."),
             )),
         }
     }

@@ -26,11 +26,7 @@ pub(super) struct ReadBarrier {
 }
 
 /// Waits until everything that was acknowledged anywhere has been applied here, and passes the request on.
-pub(super) async fn middleware(
-    State(fresh): State<ReadBarrier>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn middleware(State(fresh): State<ReadBarrier>, request: Request, next: Next) -> Response {
     // A watching client says what it has, and never gets anything older.
     let has_cursor = request.uri().query().is_some_and(has_after_param);
     let is_open_page = request.extensions().get::<LocalRead>().is_some();

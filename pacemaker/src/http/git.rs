@@ -34,10 +34,7 @@ const GREETING: &[u8] = b"001f# service=git-receive-pack\n0000";
 const ERRORS_MAX_BYTES: usize = 16 * 1024;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        raw(&REFERENCES, get(references)),
-        raw(&RECEIVE, post(receive)),
-    ]
+    vec![raw(&REFERENCES, get(references)), raw(&RECEIVE, post(receive))]
 }
 
 async fn references(
@@ -55,15 +52,7 @@ async fn references(
                 "Fetch the source from where it was pushed.",
             ));
         }
-        let mut task = task(
-            &api,
-            &caller,
-            PushTarget {
-                workspace: target.0,
-                name: target.1,
-            },
-            &headers,
-        )?;
+        let mut task = task(&api, &caller, PushTarget { workspace: target.0, name: target.1 }, &headers)?;
         task.arguments.push("--advertise".to_owned());
         let mut action = api.one_offs.run_task(task, stream::empty()).await?;
         let first = first_chunk(&mut action).await?;
@@ -81,15 +70,7 @@ async fn receive(
 ) -> Response {
     let handler = async {
         let (parts, body) = request.into_parts();
-        let task = task(
-            &api,
-            &caller,
-            PushTarget {
-                workspace: target.0,
-                name: target.1,
-            },
-            &parts.headers,
-        )?;
+        let task = task(&api, &caller, PushTarget { workspace: target.0, name: target.1 }, &parts.headers)?;
         // If the body breaks off, the pack is incomplete, which git notices.
         let chunks = body.into_data_stream();
         let chunks = chunks.take_while(|piece| std::future::ready(piece.is_ok()));
@@ -123,19 +104,12 @@ fn task(
     let token = token.and_then(|header| secret_of(header, true));
     let token = token.ok_or_else(|| Failure::unauthenticated("Use a token as the password."))?;
     let guard = api.read(|state| {
-        let repository = state
-            .deployed_to(&workspace, &application)?
-            .repository
-            .as_ref()?;
+        let repository = state.deployed_to(&workspace, &application)?.repository.as_ref()?;
         (!repository.folder.is_default()).then(|| "--folder".to_owned())
     });
     let arguments = ["git", "answer", application.as_str()];
     Ok(DelegatedTask {
-        arguments: arguments
-            .map(str::to_owned)
-            .into_iter()
-            .chain(guard)
-            .collect(),
+        arguments: arguments.map(str::to_owned).into_iter().chain(guard).collect(),
         secrets: BTreeMap::from([("PM_TOKEN", Secret::new(token))]),
         workspace,
         application,
@@ -182,10 +156,8 @@ fn rest(action: RunningTask) -> impl Stream<Item = Bytes> + Send {
 }
 
 fn git_response(kind: &str, body: impl Stream<Item = Bytes> + Send + 'static) -> Response {
-    let headers = [
-        (CONTENT_TYPE, format!("application/x-{RECEIVE_PACK}-{kind}")),
-        (CACHE_CONTROL, "no-cache".to_owned()),
-    ];
+    let headers =
+        [(CONTENT_TYPE, format!("application/x-{RECEIVE_PACK}-{kind}")), (CACHE_CONTROL, "no-cache".to_owned())];
     let body = Body::from_stream(body.map(Ok::<_, std::io::Error>));
     (headers, body).into_response()
 }

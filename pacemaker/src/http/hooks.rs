@@ -44,28 +44,18 @@ pub(super) async fn receive(
     };
     let repository = find(&api, application).await?;
     let secrets = Secrets::open(&repository.secrets, &api.context);
-    let is_signed =
-        secrets.is_some_and(|secrets| is_signed(forge, header, secrets.hook.reveal(), &body));
+    let is_signed = secrets.is_some_and(|secrets| is_signed(forge, header, secrets.hook.reveal(), &body));
     if !is_signed {
         api.attempts.take()?;
         return Err(unsigned());
     }
     let is_form = header(CONTENT_TYPE.as_str()).is_some_and(|kind| kind.contains("form"));
     let delivery = payload(&body, is_form).and_then(|payload| forge.delivery(event, &payload));
-    let Some(Delivery {
-        repository: name,
-        event,
-    }) = delivery
-    else {
-        return Err(Failure::bad_request(
-            "hook_invalid",
-            "The webhook does not say which repository it is about.",
-        ));
+    let Some(Delivery { repository: name, event }) = delivery else {
+        return Err(Failure::bad_request("hook_invalid", "The webhook does not say which repository it is about."));
     };
     if !is_at(&name, &repository.url)
-        && !new_url(&api, application, &repository, forge)
-            .await
-            .is_some_and(|url| is_at(&name, &url))
+        && !new_url(&api, application, &repository, forge).await.is_some_and(|url| is_at(&name, &url))
     {
         return Err(Failure::unprocessable(
             "other_repository",
@@ -78,13 +68,7 @@ pub(super) async fn receive(
     }
     let (status, message, wanted) = decide(&repository, event);
     if let Some((pull_request, branch, is_closed)) = wanted {
-        let command = WantFetch {
-            application,
-            pull_request,
-            branch,
-            is_closed,
-            forge: Some(forge),
-        };
+        let command = WantFetch { application, pull_request, branch, is_closed, forge: Some(forge) };
         api.propose(Command::WantFetch(command)).await?;
     }
     Ok((status, format!("{message}\n")).into_response())
@@ -123,21 +107,14 @@ fn unsigned() -> Failure {
     )
 }
 
-fn is_signed<'a>(
-    forge: Forge,
-    header: impl Fn(&str) -> Option<&'a str>,
-    secret: &str,
-    body: &[u8],
-) -> bool {
+fn is_signed<'a>(forge: Forge, header: impl Fn(&str) -> Option<&'a str>, secret: &str, body: &[u8]) -> bool {
     let digits = match forge {
         // GitLab sends the secret itself.
         Forge::GitLab => {
             let shown = header("x-gitlab-token").unwrap_or_default();
             return verify_slices_are_equal(shown.as_bytes(), secret.as_bytes()).is_ok();
         }
-        Forge::GitHub => {
-            header("x-hub-signature-256").and_then(|text| text.strip_prefix("sha256="))
-        }
+        Forge::GitHub => header("x-hub-signature-256").and_then(|text| text.strip_prefix("sha256=")),
         Forge::Gitea => header("x-gitea-signature").or_else(|| header("x-forgejo-signature")),
     };
     let bytes = digits.unwrap_or_default().as_bytes().chunks(2);
@@ -184,18 +161,11 @@ fn decide(repository: &Repository, event: Event) -> (StatusCode, String, Option<
         Event::PullRequest(request) if !repository.has_previews && !request.is_closed => {
             ignore("Pull requests are not deployed here.".to_owned())
         }
-        Event::PullRequest(PullRequest {
-            is_from_fork: true, ..
-        }) => {
+        Event::PullRequest(PullRequest { is_from_fork: true, .. }) => {
             // Anyone who can open a pull request could read the application's secrets.
             ignore("Pull requests from other repositories are not deployed.".to_owned())
         }
-        Event::PullRequest(PullRequest {
-            number,
-            branch,
-            is_closed,
-            ..
-        }) => {
+        Event::PullRequest(PullRequest { number, branch, is_closed, .. }) => {
             let what = if is_closed { "removed" } else { "deployed" };
             let message = format!("#{number} will be {what}.");
             let wanted = Some((number, Some(branch), is_closed));
@@ -214,12 +184,7 @@ mod tests {
         let (secret, body) = ("It's a Secret to Everybody", b"Hello, World!");
         let digits = "757107ea0eb2509fc211221cce984b8a37570b6d7586c22c46f4379c8b043e17";
         let signed = |forge, name: &'static str, value: &str| {
-            is_signed(
-                forge,
-                |requested| (requested == name).then_some(value),
-                secret,
-                body,
-            )
+            is_signed(forge, |requested| (requested == name).then_some(value), secret, body)
         };
 
         let prefixed = format!("sha256={digits}");

@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::response::Response;
 use axum::routing::get;
 use common::api::certificates::{
-    ADD, AuthorityRequest, CertificateView, CertificatesView, FOR_ROUTERS, LIST, NewAuthority,
-    NewCertificate, NewExternalAccount, REMOVE, SET_AUTHORITY,
+    ADD, AuthorityRequest, CertificateView, CertificatesView, FOR_ROUTERS, LIST, NewAuthority, NewCertificate,
+    NewExternalAccount, REMOVE, SET_AUTHORITY,
 };
 use common::api::{NoQuery, WatchQuery};
 use common::certificate::Certificates;
@@ -18,9 +18,7 @@ use node::tls::wall_clock;
 use pacemaker_core::command::{Command, KeepCertificate, RemoveCertificate, SetAuthority};
 use pacemaker_core::records::certificates::{Acme, Authority, ExternalAccount, OwnAuthority};
 
-use crate::duties::certificates::{
-    for_routers, own, pem, read_eab_key, seal_certificate, seal_eab_key, seal_key,
-};
+use crate::duties::certificates::{for_routers, own, pem, read_eab_key, seal_certificate, seal_eab_key, seal_key};
 use crate::http::Api;
 use crate::http::authentication::Caller;
 use crate::http::endpoint::{Call, Route, raw, typed};
@@ -113,16 +111,9 @@ async fn remove(api: Arc<Api>, call: Call<HostPattern>) -> ApiResult<()> {
 async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>) -> ApiResult<()> {
     let authority = match call.body.authority {
         None => None,
-        Some(NewAuthority::Acme {
-            directory,
-            email,
-            roots,
-            port,
-            customer: new_account,
-        }) => {
+        Some(NewAuthority::Acme { directory, email, roots, port, customer: new_account }) => {
             if !directory.starts_with("https://") {
-                let reason =
-                    "The directory of an authority must be a URL that begins with https://.";
+                let reason = "The directory of an authority must be a URL that begins with https://.";
                 return Err(Failure::bad_request("authority_invalid", reason));
             }
             Some(Authority::Acme(Acme {
@@ -130,9 +121,7 @@ async fn set_authority(api: Arc<Api>, call: Call<(), NoQuery, AuthorityRequest>)
                 email,
                 roots,
                 port: port.unwrap_or(HTTP_PORT),
-                customer: new_account
-                    .map(|new_account| seal_account(&api, new_account))
-                    .transpose()?,
+                customer: new_account.map(|new_account| seal_account(&api, new_account)).transpose()?,
                 account: None,
             }))
         }
@@ -148,10 +137,7 @@ fn seal_account(api: &Api, new_account: NewExternalAccount) -> ApiResult<Externa
         let reason = "The key is not valid base64url: copy it exactly as the authority shows it.";
         return Err(Failure::bad_request("authority_invalid", reason));
     }
-    Ok(ExternalAccount {
-        key_id: new_account.key_id,
-        key: seal_eab_key(&api.context.sealer, &new_account.key),
-    })
+    Ok(ExternalAccount { key_id: new_account.key_id, key: seal_eab_key(&api.context.sealer, &new_account.key) })
 }
 
 /// The cluster's current or earlier authority, so that browsers that trust it continue to do so, or a new one.
@@ -167,13 +153,9 @@ fn own_authority(api: &Api) -> ApiResult<OwnAuthority> {
     if let Some(known) = known.filter(counts) {
         return Ok(known);
     }
-    let (certificate, key) = own::create(&hostname, since)
-        .map_err(|error| Failure::internal("creating an authority", &error))?;
-    Ok(OwnAuthority {
-        since,
-        certificate,
-        key: seal_key(&api.context.sealer, &key),
-    })
+    let (certificate, key) =
+        own::create(&hostname, since).map_err(|error| Failure::internal("creating an authority", &error))?;
+    Ok(OwnAuthority { since, certificate, key: seal_key(&api.context.sealer, &key) })
 }
 
 #[cfg(test)]
@@ -184,10 +166,7 @@ mod tests {
     fn certificate_is_rejected_outside_its_validity_period() {
         let reason = |now: u64| validity_error(Timestamp(1_000), Timestamp(2_000), Timestamp(now));
 
-        assert_eq!(
-            reason(999).unwrap(),
-            "it is not valid before 1970-01-01T00:00:01Z"
-        );
+        assert_eq!(reason(999).unwrap(), "it is not valid before 1970-01-01T00:00:01Z");
         assert_eq!(reason(1_000), None);
         assert_eq!(reason(2_000).unwrap(), "it expired at 1970-01-01T00:00:02Z");
     }

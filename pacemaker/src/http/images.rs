@@ -13,63 +13,38 @@ use crate::http::error::{ApiResult, Failure};
 
 /// The refusal of an image.
 pub(super) fn refusal(error: &dyn std::error::Error) -> Failure {
-    Failure::unprocessable(
-        "image_unavailable",
-        "An image cannot be used.",
-        error.to_string(),
-    )
+    Failure::unprocessable("image_unavailable", "An image cannot be used.", error.to_string())
 }
 
 /// Pins the new images of a definition, and looks up the port of those whose override was removed.
 pub(super) async fn pin_definition(api: &Api, define: &mut Define) -> ApiResult<()> {
-    let Definition {
-        code: Some(code),
-        overrides,
-        ..
-    } = &mut *define.wanted
-    else {
+    let Definition { code: Some(code), overrides, .. } = &mut *define.wanted else {
         return Ok(());
     };
-    let has_port = |all: &Overrides, of: &InstanceTypeName| {
-        all.get(of)
-            .is_some_and(|values| values.contains_key("port"))
-    };
+    let has_port =
+        |all: &Overrides, of: &InstanceTypeName| all.get(of).is_some_and(|values| values.contains_key("port"));
     let mut names = BTreeMap::new();
     for one in &mut code.spec.instance_types {
-        let Some((name, digest)) = one
-            .runtime
-            .image()
-            .and_then(|image| image.source.in_registry())
-        else {
+        let Some((name, digest)) = one.runtime.image().and_then(|image| image.source.in_registry()) else {
             continue;
         };
-        let lacks_port =
-            has_port(&define.before.overrides, &one.name) && !has_port(overrides, &one.name);
+        let lacks_port = has_port(&define.before.overrides, &one.name) && !has_port(overrides, &one.name);
         if lacks_port || digest.is_none() {
             names.insert(name.to_owned(), digest.map(str::to_owned));
         }
         if lacks_port {
-            let types = pacemaker_core::definition::read_manifest(&code.manifest, overrides)?
-                .spec
-                .instance_types;
-            one.sandbox.port = types
-                .iter()
-                .find(|written| written.name == one.name)
-                .and_then(|written| written.sandbox.port);
+            let types = pacemaker_core::definition::read_manifest(&code.manifest, overrides)?.spec.instance_types;
+            one.sandbox.port =
+                types.iter().find(|written| written.name == one.name).and_then(|written| written.sandbox.port);
         }
     }
-    for one in code.spec.instance_types.iter_mut().filter(|one| {
-        one.image_reference()
-            .is_some_and(|name| names.contains_key(name))
-    }) {
+    for one in code
+        .spec
+        .instance_types
+        .iter_mut()
+        .filter(|one| one.image_reference().is_some_and(|name| names.contains_key(name)))
+    {
         one.unpin();
     }
-    Box::pin(resolve(
-        &api.context,
-        &define.workspace,
-        names,
-        &mut code.spec,
-    ))
-    .await
-    .map_err(|error| refusal(&error))
+    Box::pin(resolve(&api.context, &define.workspace, names, &mut code.spec)).await.map_err(|error| refusal(&error))
 }

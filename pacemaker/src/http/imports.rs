@@ -21,27 +21,14 @@ use crate::services::{SideDatabase, Transfer};
 type Import = (ApplicationId, ServiceName, u64);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&BEGIN, start),
-        typed(&FINISH, finish),
-        typed(&ABANDON, abandon),
-    ]
+    vec![typed(&BEGIN, start), typed(&FINISH, finish), typed(&ABANDON, abandon)]
 }
 
-async fn start(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName)>,
-) -> ApiResult<ImportStarted> {
+async fn start(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<ImportStarted> {
     let (application, service) = call.path;
     let transfer = transfer(&api, application, &service)?;
     let is_import = true;
-    record_access(
-        &api,
-        &call.caller,
-        (application, service.clone()),
-        is_import,
-    )
-    .await?;
+    record_access(&api, &call.caller, (application, service.clone()), is_import).await?;
     let number = api.replica.now().0;
     let database = transfer.prepare(number, "").await;
     let database = database.map_err(|error| copy_failed(&service, &error))?;
@@ -79,12 +66,7 @@ async fn abandon(api: Arc<Api>, call: Call<Import, NoQuery>) -> ApiResult<()> {
 }
 
 /// Refuses the number of a restored copy, whose database is named like that of an import.
-fn check_not_a_copy(
-    api: &Api,
-    owner: ApplicationId,
-    service: &ServiceName,
-    number: u64,
-) -> ApiResult<()> {
+fn check_not_a_copy(api: &Api, owner: ApplicationId, service: &ServiceName, number: u64) -> ApiResult<()> {
     let has_number = |backup: &Backup| matches!(backup.place, BackupLocation::Beside { order, .. } if order == number);
     let is_copy = api.read(|state| {
         let backups = state.backups_of(owner, service);
@@ -105,8 +87,7 @@ fn transfer(api: &Api, application: ApplicationId, service: &ServiceName) -> Api
     if is_new && transfer.merges_databases() {
         return Ok(transfer);
     }
-    let reason = format!(
-        "Dumps cannot be loaded next to the data of `{service}`: its client imports into the live data."
-    );
+    let reason =
+        format!("Dumps cannot be loaded next to the data of `{service}`: its client imports into the live data.");
     Err(Failure::bad_request("service_invalid", reason))
 }

@@ -9,9 +9,7 @@ use axum::routing::{get, post};
 use bytes::Bytes;
 use common::api::comparison::Part;
 use common::api::jobs::{ABORT, APPEND_LOG, LIST, LOG, SET_FINDINGS, VIEW};
-use common::api::{
-    AppendQuery, JobFilter, JobLogQuery, LOG_END, LOG_OFFSET, NoQuery, WATCH_SECONDS, WatchQuery,
-};
+use common::api::{AppendQuery, JobFilter, JobLogQuery, LOG_END, LOG_OFFSET, NoQuery, WATCH_SECONDS, WatchQuery};
 use common::id::JobId;
 use common::job::{Job, JobKind};
 use common::plan::PlanItem;
@@ -57,16 +55,9 @@ async fn list(api: Arc<Api>, call: Call<(), JobFilter>) -> ApiResult<Vec<Job>> {
             call.caller.has_role(state, UserRole::Viewer, scope)
         };
         let is_listed = |kind: JobKind| {
-            (kind != JobKind::Run || filter.runs == Some(true))
-                && (!kind.is_about_data() || filter.data == Some(true))
+            (kind != JobKind::Run || filter.runs == Some(true)) && (!kind.is_about_data() || filter.data == Some(true))
         };
-        state.visible_jobs(
-            filter.application,
-            filter.before,
-            is_listed,
-            limit,
-            can_view,
-        )
+        state.visible_jobs(filter.application, filter.before, is_listed, limit, can_view)
     });
     Ok(jobs)
 }
@@ -92,21 +83,10 @@ async fn view(
                 view.job.hide_empty_start();
             }
             // Like the settings, these may have commands and names that are not for viewers.
-            if !caller.has_role(
-                state,
-                UserRole::Developer,
-                Scope::Application(view.job.application),
-            ) {
+            if !caller.has_role(state, UserRole::Developer, Scope::Application(view.job.application)) {
                 (view.story.plan, view.story.findings, view.story.first_steps) = Default::default();
-                let hidden = [
-                    Part::Override,
-                    Part::Repository,
-                    Part::LogDrain,
-                    Part::Channel,
-                ];
-                view.story
-                    .comparison
-                    .retain(|effect| !hidden.contains(&effect.part));
+                let hidden = [Part::Override, Part::Repository, Part::LogDrain, Part::Channel];
+                view.story.comparison.retain(|effect| !hidden.contains(&effect.part));
             }
             Ok(Some(view))
         })
@@ -121,8 +101,7 @@ async fn abort(api: Arc<Api>, call: Call<JobId>) -> ApiResult<()> {
 
 async fn set_findings(api: Arc<Api>, call: Call<JobId, NoQuery, Vec<PlanItem>>) -> ApiResult<()> {
     let (job, findings) = (call.path, call.body);
-    api.submit(Command::SetFindings(SetFindings { job, findings }))
-        .await
+    api.submit(Command::SetFindings(SetFindings { job, findings })).await
 }
 
 async fn read_log(
@@ -154,11 +133,7 @@ async fn read_log(
         if !chunk.bytes.is_empty() || is_end || !query.follow {
             return Ok(log_response(chunk, is_end));
         }
-        let retry = if is_final {
-            RETRY_DELAY
-        } else {
-            until - Instant::now()
-        };
+        let retry = if is_final { RETRY_DELAY } else { until - Instant::now() };
         tokio::select! {
             _ = appended.changed() => {}
             () = tokio::time::sleep_until(until.min(Instant::now() + retry)) => {}
@@ -194,10 +169,7 @@ async fn append_log(
             _ if headers.contains_key(FORWARDED) => {}
             Some(leader) => {
                 if let Some(peer) = group.other(leader)
-                    && let Some(outcome) = api
-                        .job_logs
-                        .forward(&peer, job, query.offset, chunk.clone())
-                        .await
+                    && let Some(outcome) = api.job_logs.forward(&peer, job, query.offset, chunk.clone()).await
                     && outcome.status != StatusCode::SERVICE_UNAVAILABLE
                 {
                     return Ok(relay(outcome));
@@ -235,15 +207,10 @@ pub(crate) async fn read_replica_log(
         let refreshed = api.job_logs.refresh(job).await;
         refreshed.map_err(|error| Failure::unavailable("log_incomplete", error.to_string()))?;
     }
-    let (chunk, length) = api
-        .job_logs
-        .read(job, query.after)
-        .await
-        .map_err(|error| Failure::internal("reading a job's log", &error))?;
+    let (chunk, length) =
+        api.job_logs.read(job, query.after).await.map_err(|error| Failure::internal("reading a job's log", &error))?;
     let mut response = log_response(chunk, false);
-    response
-        .headers_mut()
-        .insert(LOG_LENGTH, HeaderValue::from(length));
+    response.headers_mut().insert(LOG_LENGTH, HeaderValue::from(length));
     Ok(response)
 }
 
@@ -277,9 +244,7 @@ enum Refusal {
 }
 
 async fn append(api: &Api, job: JobId, offset: u64, chunk: Bytes) -> Result<Response, Refusal> {
-    sync_if_unknown(api, job)
-        .await
-        .map_err(|_| Refusal::Later)?;
+    sync_if_unknown(api, job).await.map_err(|_| Refusal::Later)?;
     // A log without a job would never be deleted.
     if is_final(api, job).map_err(Refusal::Failure)? {
         return Err(Refusal::Failure(Failure::conflict(
@@ -306,9 +271,7 @@ fn refusal(error: ShareError) -> Refusal {
         )
         .with_header(HeaderName::from_static(LOG_OFFSET), length),
         ShareError::Append(AppendError::Full) => Failure::storage_full("The piece of the log"),
-        ShareError::Append(AppendError::Io(error)) => {
-            Failure::internal("writing a job's log", &error)
-        }
+        ShareError::Append(AppendError::Io(error)) => Failure::internal("writing a job's log", &error),
     };
     Refusal::Failure(failure)
 }
@@ -343,17 +306,13 @@ async fn sync_if_unknown(api: &Api, job: JobId) -> ApiResult<()> {
 }
 
 fn is_final(api: &Api, job: JobId) -> ApiResult<bool> {
-    api.read(|state| state.job(job).map(|job| job.state.is_final()))
-        .ok_or_else(|| missing(job))
+    api.read(|state| state.job(job).map(|job| job.state.is_final())).ok_or_else(|| missing(job))
 }
 
 fn log_response(chunk: Chunk, is_end: bool) -> Response {
     let mut response = chunk.bytes.into_response();
     let headers = response.headers_mut();
-    headers.insert(
-        CONTENT_TYPE,
-        HeaderValue::from_static("text/plain; charset=utf-8"),
-    );
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     headers.insert(LOG_OFFSET, HeaderValue::from(chunk.next));
     if is_end {
         headers.insert(LOG_END, HeaderValue::from_static("true"));

@@ -41,14 +41,9 @@ async fn join(api: Arc<Api>, call: Call<(), NoQuery, JoinRequest>) -> ApiResult<
         }
     }
     check_pacemaker(&api, &headers, &request.description)?;
-    authority
-        .check_request(&request.signing_request)
-        .map_err(|error| super::certificates::refused(&error))?;
+    authority.check_request(&request.signing_request).map_err(|error| super::certificates::refused(&error))?;
     let name = request.description.name.clone();
-    let command = Command::JoinNode(JoinNode {
-        token,
-        description: request.description,
-    });
+    let command = Command::JoinNode(JoinNode { token, description: request.description });
     let Outcome::Node(node) = api.propose(command).await? else {
         return Err(unexpected_outcome());
     };
@@ -58,21 +53,14 @@ async fn join(api: Arc<Api>, call: Call<(), NoQuery, JoinRequest>) -> ApiResult<
         node,
         certificate,
         authority: authority.certificate().to_owned(),
-        authority_key: subject
-            .roles
-            .contains(&Role::Pacemaker)
-            .then(|| authority.key_pem()),
+        authority_key: subject.roles.contains(&Role::Pacemaker).then(|| authority.key_pem()),
         pacemakers: pacemakers(&api),
         cluster: subject.cluster,
     })
 }
 
 fn is_known(api: &Api, token: &str) -> bool {
-    api.read(|state| {
-        state
-            .join_tokens()
-            .is_some_and(|tokens| tokens.contains_key(token))
-    })
+    api.read(|state| state.join_tokens().is_some_and(|tokens| tokens.contains_key(token)))
 }
 
 fn unknown_token() -> Failure {

@@ -37,10 +37,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&CHANGE, change)]
 }
 
-async fn change(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, KeepRequest>,
-) -> ApiResult<KeepChanged> {
+async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, KeepRequest>) -> ApiResult<KeepChanged> {
     let (id, request) = (call.path, &call.body);
     let mut command = KeepPaths {
         application: id,
@@ -54,17 +51,10 @@ async fn change(
         command.node = examine_files(&api, &call, &mut command.paths).await?;
         check_new_paths(&api, Some(id), &command.paths).await?;
     }
-    let outcome = api
-        .propose(call.key.once(Command::KeepPaths(command)))
-        .await?;
-    let notices = Vec::from_iter(
-        api.read(|state| state.cost_of_keeping(call.path))
-            .map(notice),
-    );
+    let outcome = api.propose(call.key.once(Command::KeepPaths(command))).await?;
+    let notices = Vec::from_iter(api.read(|state| state.cost_of_keeping(call.path)).map(notice));
     let job = matches!(outcome, Outcome::Job { .. }).then(|| job_started(&outcome, notices));
-    Ok(KeepChanged {
-        job: job.transpose()?,
-    })
+    Ok(KeepChanged { job: job.transpose()? })
 }
 
 fn parse(api: &Api, id: ApplicationId, texts: &[String]) -> ApiResult<Vec<KeptPath>> {
@@ -207,19 +197,11 @@ async fn ask<T: DeserializeOwned>(api: &Api, node: NodeId, route: &str, body: &V
 }
 
 fn refusal(reason: &str) -> Failure {
-    Failure::unprocessable(
-        "invalid",
-        "The path cannot be kept.",
-        format!("The path cannot be kept: {reason}."),
-    )
+    Failure::unprocessable("invalid", "The path cannot be kept.", format!("The path cannot be kept: {reason}."))
 }
 
 /// Refuses to begin keeping paths on a heart that would ignore them, or that has no space for their files.
-pub(crate) async fn check_new_paths(
-    api: &Api,
-    id: Option<ApplicationId>,
-    paths: &[KeptPath],
-) -> ApiResult<()> {
+pub(crate) async fn check_new_paths(api: &Api, id: Option<ApplicationId>, paths: &[KeptPath]) -> ApiResult<()> {
     let reports = api.reports().await?;
     api.read(|state| {
         state.check_hearts_keep_paths(&reports, paths, None)?;

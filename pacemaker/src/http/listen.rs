@@ -25,10 +25,7 @@ impl Listener for HttpsListener {
     }
 
     fn local_addr(&self) -> io::Result<Peer> {
-        Ok(Peer {
-            address: self.0.local_addr()?,
-            identity: None,
-        })
+        Ok(Peer { address: self.0.local_addr()?, identity: None })
     }
 }
 
@@ -51,12 +48,9 @@ pub(crate) async fn serve(
 ) -> io::Result<()> {
     let router = router.layer(from_fn(identify));
     let listener = HttpsListener(TlsListener::new(listener, tls));
-    axum::serve(
-        listener,
-        router.into_make_service_with_connect_info::<ClientIdentity>(),
-    )
-    .with_graceful_shutdown(shutdown.cancelled_owned())
-    .await
+    axum::serve(listener, router.into_make_service_with_connect_info::<ClientIdentity>())
+        .with_graceful_shutdown(shutdown.cancelled_owned())
+        .await
 }
 
 async fn identify(request: Request, next: Next) -> Response {

@@ -43,17 +43,11 @@ async fn list(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<LogDrai
     })
 }
 
-async fn add(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, NewLogDrain>,
-) -> ApiResult<LogDrainId> {
+async fn add(api: Arc<Api>, call: Call<ApplicationId, NoQuery, NewLogDrain>) -> ApiResult<LogDrainId> {
     let invalid = |reason: &str| Failure::bad_request("log_drain_invalid", reason);
     let text = call.body.url.reveal().trim();
     let (scheme, receiver) = check_url(text).map_err(invalid)?;
-    let is_operator = api.read(|state| {
-        call.caller
-            .has_role(state, UserRole::Operator, Scope::Cluster)
-    });
+    let is_operator = api.read(|state| call.caller.has_role(state, UserRole::Operator, Scope::Cluster));
     // A verified certificate keeps the hearts from being used to reach internal services.
     if !scheme.has_tls() && !is_operator {
         return Err(invalid(
@@ -61,11 +55,7 @@ async fn add(
         ));
     }
     let url = api.context.sealer.seal(SEALED_URL, text);
-    let command = Command::AddLogDrain(AddLogDrain {
-        application: call.path,
-        url: url.clone(),
-        receiver,
-    });
+    let command = Command::AddLogDrain(AddLogDrain { application: call.path, url: url.clone(), receiver });
     api.propose(call.key.once(command)).await?;
     let added = api.read(|state| {
         let mut drains = state.log_drains(call.path).iter();
@@ -91,17 +81,13 @@ fn check_url(text: &str) -> Result<(DrainScheme, String), &'static str> {
     let scheme = DrainScheme::parse(url.scheme()).ok_or(expected)?;
     let host = url.host_str().ok_or(expected)?;
     if matches!(scheme, DrainScheme::SyslogTls | DrainScheme::Syslog) {
-        let is_element = |text: &str| {
-            text.starts_with('[') && text.ends_with(']') && !text.contains(char::is_control)
-        };
+        let is_element = |text: &str| text.starts_with('[') && text.ends_with(']') && !text.contains(char::is_control);
         let mut query = url.query_pairs();
         let is_valid = !url.authority().contains('@')
             && matches!(url.path(), "" | "/")
             && query.all(|(name, value)| name == STRUCTURED_DATA && is_element(&value));
         if !is_valid {
-            return Err(
-                "A syslog URL has only a host, a port, and optionally ?structured_data=[…].",
-            );
+            return Err("A syslog URL has only a host, a port, and optionally ?structured_data=[…].");
         }
     }
     let port = url.port().map(|port| format!(":{port}"));
@@ -118,10 +104,7 @@ mod tests {
         for (url, shown) in [
             ("https://u:key@a.test/key?key#key", "https://a.test"),
             ("syslog://[::1]:514", "syslog://[::1]:514"),
-            (
-                "syslog+tls://a.test?structured_data=[t@1 key=\"x\"]",
-                "syslog+tls://a.test",
-            ),
+            ("syslog+tls://a.test?structured_data=[t@1 key=\"x\"]", "syslog+tls://a.test"),
         ] {
             assert_eq!(check_url(url).unwrap().1, shown);
         }

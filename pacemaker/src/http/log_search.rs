@@ -35,44 +35,29 @@ async fn search(
     let has_requests = search.requests || search.request.is_some();
     let secrets = api.read(|state| {
         let found = state.applications().get(&application)?;
-        Some(if has_requests {
-            masking::secrets_of(found, &api.context.sealer)
-        } else {
-            Vec::new()
-        })
+        Some(if has_requests { masking::secrets_of(found, &api.context.sealer) } else { Vec::new() })
     });
     let Some(secrets) = secrets else {
         let detail = format!("There is no application {application}.");
         return Err(Failure::not_found("application_not_found", detail));
     };
-    let grep = search
-        .grep
-        .as_deref()
-        .filter(|_| !secrets.is_empty() && search.request.is_none());
-    let pattern =
-        Pattern::new(grep).map_err(|error| Failure::internal("preparing a search", &error))?;
+    let grep = search.grep.as_deref().filter(|_| !secrets.is_empty() && search.request.is_none());
+    let pattern = Pattern::new(grep).map_err(|error| Failure::internal("preparing a search", &error))?;
     // Routers would count the matches in secrets, and the missing lines would give them away.
     let tail = search.tail.take_if(|_| grep.is_some());
     let logs = api.instance_logs.clone();
     let entries = match search.request.clone() {
         None => logs.search(application, search),
-        Some(id) => logs
-            .around_request(application, &id)
-            .await
-            .map_err(|warnings| {
-                let detail = format!(
-                    "No router has logged a request of this application with this ID{warnings}."
-                );
-                Failure::not_found("request_not_found", detail)
-            })?,
+        Some(id) => logs.around_request(application, &id).await.map_err(|warnings| {
+            let detail = format!("No router has logged a request of this application with this ID{warnings}.");
+            Failure::not_found("request_not_found", detail)
+        })?,
     };
     let mut entries = masking::mask(entries, secrets, pattern);
     if let Some(count) = tail {
         entries = masking::tail(entries, count);
     }
-    let chunks = entries
-        .ready_chunks(CHUNK_ENTRIES)
-        .map(|chunk| json_lines(&chunk));
+    let chunks = entries.ready_chunks(CHUNK_ENTRIES).map(|chunk| json_lines(&chunk));
     let body = Body::from_stream(chunks);
     Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8")], body).into_response())
 }
@@ -85,9 +70,7 @@ fn check(search: &LogSearch) -> Result<(), String> {
     }
     let mut texts = search.grep.iter().chain(&search.request);
     if texts.any(|text| text.len() > GREP_MAX_BYTES || text.contains('\n')) {
-        return Err(format!(
-            "The text to search for must be one line of at most {GREP_MAX_BYTES} bytes."
-        ));
+        return Err(format!("The text to search for must be one line of at most {GREP_MAX_BYTES} bytes."));
     }
     Ok(())
 }
@@ -102,9 +85,6 @@ fn json_lines(entries: &[LogEntry]) -> serde_json::Result<Vec<u8>> {
 }
 
 /// Searches only the copies on this pacemaker.
-pub(crate) async fn search_copies(
-    State(api): State<Arc<Api>>,
-    Json(request): Json<NodeLogSearch>,
-) -> Body {
+pub(crate) async fn search_copies(State(api): State<Arc<Api>>, Json(request): Json<NodeLogSearch>) -> Body {
     Body::from_stream(api.instance_logs.search_copies(request))
 }

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use common::api::moves::{
-    InstanceMove, InstanceMoveRequest, LOSS, NodeLoss, PLAN, REBALANCE, START,
-};
+use common::api::moves::{InstanceMove, InstanceMoveRequest, LOSS, NodeLoss, PLAN, REBALANCE, START};
 use common::api::{JobStarted, NoQuery};
 use common::id::NodeId;
 use pacemaker_core::command::{Command, MoveInstance, Rebalance};
@@ -18,12 +16,7 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::nodes::missing;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&PLAN, plan),
-        typed(&START, start),
-        typed(&REBALANCE, rebalance),
-        typed(&LOSS, loss),
-    ]
+    vec![typed(&PLAN, plan), typed(&START, start), typed(&REBALANCE, rebalance), typed(&LOSS, loss)]
 }
 
 async fn plan(api: Arc<Api>, _: Call) -> ApiResult<Vec<InstanceMove>> {

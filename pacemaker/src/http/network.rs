@@ -41,14 +41,8 @@ async fn change(api: Arc<Api>, call: Call<(), NoQuery, NetworkChange>) -> ApiRes
     api.submit(call.key.once(command)).await
 }
 
-async fn set_addresses(
-    api: Arc<Api>,
-    call: Call<NodeId, NoQuery, PublicAddresses>,
-) -> ApiResult<()> {
-    let command = Command::SetPublicAddresses(SetPublicAddresses {
-        node: call.path,
-        addresses: call.body.addresses,
-    });
+async fn set_addresses(api: Arc<Api>, call: Call<NodeId, NoQuery, PublicAddresses>) -> ApiResult<()> {
+    let command = Command::SetPublicAddresses(SetPublicAddresses { node: call.path, addresses: call.body.addresses });
     api.submit(call.key.once(command)).await
 }
 
@@ -57,10 +51,8 @@ async fn mesh(State(api): State<Arc<Api>>, Query(query): Query<WatchQuery>) -> A
     if api.read(|state| state.mesh_generation().unwrap_or_default()) < query.after {
         api.proposer.barrier().await?;
     }
-    watch(&api, &query, |api, known| {
-        Ok(api.read(|state| (state.mesh_generation()? != known).then(|| state.mesh())?))
-    })
-    .await
+    watch(&api, &query, |api, known| Ok(api.read(|state| (state.mesh_generation()? != known).then(|| state.mesh())?)))
+        .await
 }
 
 async fn report_tunnel(api: Arc<Api>, call: Call<NodeId, NoQuery, TunnelStatus>) -> ApiResult<()> {
@@ -71,11 +63,7 @@ async fn report_tunnel(api: Arc<Api>, call: Call<NodeId, NoQuery, TunnelStatus>)
         status.addresses.clear();
     }
     if api.read(|state| state.tunnel_of(node) != Some(&status)) {
-        api.propose(
-            call.key
-                .once(Command::ReportTunnel(ReportTunnel { node, status })),
-        )
-        .await?;
+        api.propose(call.key.once(Command::ReportTunnel(ReportTunnel { node, status }))).await?;
     }
     Ok(())
 }

@@ -12,9 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use common::api::logs::LOG_TIMES;
 use common::api::nodes::{API_PROXY_KEY, ASSIGNMENT, LIST, REGISTER};
-use common::api::{
-    LOG_END, LOG_OFFSET, NoQuery, NodeEntry, NodeRegistered, WATCH_SECONDS, WatchQuery, instances,
-};
+use common::api::{LOG_END, LOG_OFFSET, NoQuery, NodeEntry, NodeRegistered, WATCH_SECONDS, WatchQuery, instances};
 use common::id::{Generation, InstanceId, NodeId};
 use common::node::{Node, NodeDescription};
 use host::error_chain;
@@ -49,22 +47,12 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<NodeEntry>> {
     let nodes = api.read(pacemaker_core::State::nodes);
     // Without a leader, asking would only wait in vain, and the nodes can be listed anyway.
-    let reports = if api.proposer.has_leader() {
-        api.leader.node_reports().await.ok()
-    } else {
-        None
-    };
-    let entry = |node: Node| NodeEntry {
-        protocol: protocol_of(&api, reports.as_ref(), node.id),
-        node,
-    };
+    let reports = if api.proposer.has_leader() { api.leader.node_reports().await.ok() } else { None };
+    let entry = |node: Node| NodeEntry { protocol: protocol_of(&api, reports.as_ref(), node.id), node };
     Ok(nodes.into_iter().map(entry).collect())
 }
 
-async fn register(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, NodeDescription>,
-) -> ApiResult<NodeRegistered> {
+async fn register(api: Arc<Api>, call: Call<(), NoQuery, NodeDescription>) -> ApiResult<NodeRegistered> {
     let description = call.body;
     check_pacemaker(&api, &call.headers, &description)?;
     let command = match call.caller.node() {
@@ -97,9 +85,7 @@ async fn assignment(
             if state.was_removed(node) {
                 return Err(removed(state, node));
             }
-            let generation = state
-                .assignment_generation(node)
-                .ok_or_else(|| missing(node))?;
+            let generation = state.assignment_generation(node).ok_or_else(|| missing(node))?;
             if generation <= after {
                 return Ok(None);
             }
@@ -125,10 +111,7 @@ async fn assignment(
 
 /// The failure for an unknown node.
 pub(crate) fn missing(node: NodeId) -> Failure {
-    Failure::not_found(
-        "node_not_found",
-        format!("There is no node {node}; `pm node list` lists all nodes."),
-    )
+    Failure::not_found("node_not_found", format!("There is no node {node}; `pm node list` lists all nodes."))
 }
 
 /// Forwards the request to the heart that has the log, and streams the answer back.
@@ -154,13 +137,9 @@ async fn instance_log(
     })?;
     let path = instances::HEART_LOG.path_to(&instance);
     let base = node.description.api.trim_end_matches('/');
-    let request = api
-        .nodes
-        .get(&node, &format!("{path}?{}", query.unwrap_or_default()));
+    let request = api.nodes.get(&node, &format!("{path}?{}", query.unwrap_or_default()));
     let mut request = request
-        .map_err(|reason| {
-            Failure::internal("making a client for a node", &std::io::Error::other(reason))
-        })?
+        .map_err(|reason| Failure::internal("making a client for a node", &std::io::Error::other(reason)))?
         .timeout(HEART_TIMEOUT);
     if let Some(limit) = request_headers.remove(LOG_TIMES) {
         request = request.header(LOG_TIMES, limit);
@@ -193,12 +172,7 @@ async fn instance_log(
     }
     let headers: Vec<_> = [CONTENT_TYPE.as_str(), LOG_OFFSET, LOG_END, LOG_TIMES]
         .into_iter()
-        .filter_map(|name| {
-            Some((
-                HeaderName::from_static(name),
-                answer.headers().get(name)?.clone(),
-            ))
-        })
+        .filter_map(|name| Some((HeaderName::from_static(name), answer.headers().get(name)?.clone())))
         .collect();
     let mut response = Body::from_stream(answer.bytes_stream()).into_response();
     *response.status_mut() = status;

@@ -5,18 +5,14 @@ use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::notifications::{
-    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, HeartbeatView, LIST,
-    MailServerRequest, NewChannel, Notification, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
+    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, HeartbeatView, LIST, MailServerRequest,
+    NewChannel, Notification, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
 };
 use common::id::ChannelId;
 use common::rights::UserRole;
 use pacemaker_core::State;
-use pacemaker_core::command::{
-    AddChannel, Command, RecordDelivery, RemoveChannel, SetHeartbeat, SetMailServer,
-};
-use pacemaker_core::records::notifications::{
-    Channel, Delivery, Heartbeat, MailServer, Subscription,
-};
+use pacemaker_core::command::{AddChannel, Command, RecordDelivery, RemoveChannel, SetHeartbeat, SetMailServer};
+use pacemaker_core::records::notifications::{Channel, Delivery, Heartbeat, MailServer, Subscription};
 use pacemaker_core::records::users::Scope;
 
 use crate::duties::notifications::{ADDRESS, MAIL_PASSWORD, check_mail_server, receiver_of};
@@ -61,9 +57,8 @@ fn missing_role(state: &State, caller: &Caller, channel: &Subscription) -> Failu
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<ChannelView>> {
     Ok(api.read(|state| {
-        let seen = state
-            .channels()
-            .filter(|(_, one)| has_role(state, &call.caller, UserRole::Viewer, &one.subscription));
+        let seen =
+            state.channels().filter(|(_, one)| has_role(state, &call.caller, UserRole::Viewer, &one.subscription));
         seen.filter_map(|(id, _)| state.channel_view(id)).collect()
     }))
 }
@@ -85,74 +80,44 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewChannel>) -> ApiResult<Ch
                 let login = caller.user().filter(|user| user.holder.is_login);
                 let user = login.and_then(|user| user.holder.user.clone());
                 subscription.user = Some(user.ok_or_else(|| {
-                    invalid(
-                        "A token is not a user: choose an application, a workspace or the cluster.",
-                    )
+                    invalid("A token is not a user: choose an application, a workspace or the cluster.")
                 })?);
                 Some(Scope::Cluster)
             }
             ChannelScope::Cluster => Some(Scope::Cluster),
             ChannelScope::Workspace(stub) => state.workspace_scope(stub),
-            ChannelScope::Application(id) => {
-                state.application_name(*id).map(|_| Scope::Application(*id))
-            }
+            ChannelScope::Application(id) => state.application_name(*id).map(|_| Scope::Application(*id)),
         };
-        let unknown = || {
-            Failure::not_found(
-                "scope_not_found",
-                "There is no such workspace or application.",
-            )
-        };
+        let unknown = || Failure::not_found("scope_not_found", "There is no such workspace or application.");
         subscription.scope = scope.ok_or_else(unknown)?;
-        if subscription.scope != Scope::Cluster
-            && !has_role(state, caller, UserRole::Viewer, &subscription)
-        {
+        if subscription.scope != Scope::Cluster && !has_role(state, caller, UserRole::Viewer, &subscription) {
             return Err(unknown());
         }
         if !has_role(state, caller, UserRole::Developer, &subscription) {
             return Err(missing_role(state, caller, &subscription));
         }
         // A verified certificate keeps the pacemakers from being used to reach internal services.
-        let is_email_or_https =
-            kind == ChannelKind::Email || address.to_ascii_lowercase().starts_with("https://");
+        let is_email_or_https = kind == ChannelKind::Email || address.to_ascii_lowercase().starts_with("https://");
         if !is_email_or_https && !caller.has_role(state, UserRole::Operator, Scope::Cluster) {
-            return Err(invalid(
-                "Only an operator of the whole cluster may add a URL without https.",
-            ));
+            return Err(invalid("Only an operator of the whole cluster may add a URL without https."));
         }
         Ok(())
     })?;
-    api.propose(
-        call.key
-            .once(Command::AddChannel(AddChannel(subscription.clone()))),
-    )
-    .await?;
+    api.propose(call.key.once(Command::AddChannel(AddChannel(subscription.clone())))).await?;
     let view = api.read(|state| state.channel_view(state.channel_of(&subscription)?));
-    view.ok_or_else(|| {
-        Failure::not_found(
-            "channel_not_found",
-            "The channel was removed in the meantime.",
-        )
-    })
+    view.ok_or_else(|| Failure::not_found("channel_not_found", "The channel was removed in the meantime."))
 }
 
 /// A channel that the caller may change.
 fn find(api: &Api, call: &Call<ChannelId>) -> ApiResult<Channel> {
     api.read(|state| {
-        let has =
-            |role, channel: &Channel| has_role(state, &call.caller, role, &channel.subscription);
-        match state
-            .channel(call.path)
-            .filter(|channel| has(UserRole::Viewer, channel))
-        {
+        let has = |role, channel: &Channel| has_role(state, &call.caller, role, &channel.subscription);
+        match state.channel(call.path).filter(|channel| has(UserRole::Viewer, channel)) {
             Some(channel) if has(UserRole::Developer, channel) => Ok(channel.clone()),
             Some(channel) => Err(missing_role(state, &call.caller, &channel.subscription)),
             None => Err(Failure::not_found(
                 "channel_not_found",
-                format!(
-                    "There is no channel {}; `pm notify list` lists them.",
-                    call.path
-                ),
+                format!("There is no channel {}; `pm notify list` lists them.", call.path),
             )),
         }
     })
@@ -161,12 +126,7 @@ fn find(api: &Api, call: &Call<ChannelId>) -> ApiResult<Channel> {
 async fn remove(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
     api.catch_up().await;
     find(&api, &call)?;
-    api.propose(
-        call.key
-            .once(Command::RemoveChannel(RemoveChannel(call.path))),
-    )
-    .await
-    .map(drop)
+    api.propose(call.key.once(Command::RemoveChannel(RemoveChannel(call.path)))).await.map(drop)
 }
 
 async fn test(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
@@ -188,81 +148,42 @@ async fn test(api: Arc<Api>, call: Call<ChannelId>) -> ApiResult<()> {
         .await
         .map_err(|reason| undelivered(&channel.subscription.receiver, &reason))?;
     if channel.failure.is_some() {
-        let record = RecordDelivery {
-            channel: call.path,
-            done: None,
-            failure: None,
-        };
+        let record = RecordDelivery { channel: call.path, done: None, failure: None };
         api.propose(Command::RecordDelivery(record)).await?;
     }
     Ok(())
 }
 
-async fn set_mail_server(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, MailServerRequest>,
-) -> ApiResult<()> {
+async fn set_mail_server(api: Arc<Api>, call: Call<(), NoQuery, MailServerRequest>) -> ApiResult<()> {
     let invalid = |reason: &str| {
-        Failure::bad_request(
-            "mail_server_invalid",
-            format!("The mail server cannot be used: {reason}."),
-        )
+        Failure::bad_request("mail_server_invalid", format!("The mail server cannot be used: {reason}."))
     };
-    let MailServerRequest {
-        url,
-        from,
-        user,
-        password,
-    } = call.body;
+    let MailServerRequest { url, from, user, password } = call.body;
     if user.is_some() != password.is_some() {
         return Err(invalid("a name and a password belong together"));
     }
-    let password =
-        password.map(|password| api.context.sealer.seal(MAIL_PASSWORD, password.reveal()));
-    let server = MailServer {
-        url,
-        from,
-        login: user.zip(password),
-    };
+    let password = password.map(|password| api.context.sealer.seal(MAIL_PASSWORD, password.reveal()));
+    let server = MailServer { url, from, login: user.zip(password) };
     check_mail_server(&server).map_err(|reason| invalid(&reason))?;
-    api.propose(call.key.once(Command::SetMailServer(SetMailServer(server))))
-        .await
-        .map(drop)
+    api.propose(call.key.once(Command::SetMailServer(SetMailServer(server)))).await.map(drop)
 }
 
 async fn heartbeat(api: Arc<Api>, _: Call) -> ApiResult<HeartbeatView> {
     let heartbeat = api.read(|state| state.notifications().heartbeat.clone());
-    Ok(HeartbeatView {
-        receiver: heartbeat.map(|one| one.receiver),
-    })
+    Ok(HeartbeatView { receiver: heartbeat.map(|one| one.receiver) })
 }
 
 async fn set_heartbeat(api: Arc<Api>, call: Call<(), NoQuery, HeartbeatRequest>) -> ApiResult<()> {
     let mut heartbeat = None;
     if let Some(url) = call.body.url.as_ref().map(|url| url.reveal().trim()) {
-        let receiver = receiver_of(ChannelKind::Webhook, url)
-            .map_err(|reason| Failure::bad_request("channel_invalid", reason))?;
-        let new = heartbeat.insert(Heartbeat {
-            address: api.context.sealer.seal(ADDRESS, url),
-            receiver,
-        });
-        api.sender()
-            .send_heartbeat(new)
-            .await
-            .map_err(|reason| undelivered(&new.receiver, &reason))?;
+        let receiver =
+            receiver_of(ChannelKind::Webhook, url).map_err(|reason| Failure::bad_request("channel_invalid", reason))?;
+        let new = heartbeat.insert(Heartbeat { address: api.context.sealer.seal(ADDRESS, url), receiver });
+        api.sender().send_heartbeat(new).await.map_err(|reason| undelivered(&new.receiver, &reason))?;
     }
-    api.propose(
-        call.key
-            .once(Command::SetHeartbeat(SetHeartbeat(heartbeat))),
-    )
-    .await
-    .map(drop)
+    api.propose(call.key.once(Command::SetHeartbeat(SetHeartbeat(heartbeat)))).await.map(drop)
 }
 
 fn undelivered(receiver: &str, reason: &str) -> Failure {
-    Failure::bad_gateway(
-        "channel_unusable",
-        "The message was not delivered.",
-        format!("{receiver}: {reason}."),
-    )
+    Failure::bad_gateway("channel_unusable", "The message was not delivered.", format!("{receiver}: {reason}."))
 }

@@ -18,45 +18,23 @@ use crate::http::{Api, workspaces};
 use crate::services;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&LIST, list),
-        typed(&PUT, put),
-        typed(&REMOVE, remove),
-        typed(&CHECK, check),
-    ]
+    vec![typed(&LIST, list), typed(&PUT, put), typed(&REMOVE, remove), typed(&CHECK, check)]
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<OfferView>> {
-    let (mut offers, visible) = api.read(|state| {
-        (
-            state.offer_views(),
-            workspaces::visible(state, &call.caller),
-        )
-    });
+    let (mut offers, visible) = api.read(|state| (state.offer_views(), workspaces::visible(state, &call.caller)));
     // An offer without workspaces is for all of them. An offer that is only for workspaces that the caller cannot see
     // is left out.
     offers.retain_mut(|offer| {
         let is_global = offer.workspaces.is_empty();
-        offer
-            .workspaces
-            .retain(|stub| visible.iter().any(|one| one.stub == *stub));
+        offer.workspaces.retain(|stub| visible.iter().any(|one| one.stub == *stub));
         is_global || !offer.workspaces.is_empty()
     });
     Ok(offers)
 }
 
 async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResult<()> {
-    let Offered {
-        plugin,
-        hostname,
-        port,
-        username,
-        password,
-        path,
-        connections,
-        workspaces,
-        is_moved,
-    } = call.body;
+    let Offered { plugin, hostname, port, username, password, path, connections, workspaces, is_moved } = call.body;
     if plugin.as_str() == FILESYSTEM && path.is_none() {
         return Err(Failure::unprocessable(
             "invalid",
@@ -65,10 +43,7 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         ));
     }
     let cluster = api.read(State::cluster_id);
-    let storage = path.map(|mount_point| SharedStorage {
-        mount_point,
-        cluster,
-    });
+    let storage = path.map(|mount_point| SharedStorage { mount_point, cluster });
     let default_port = service::kind(plugin.as_str()).map_or(0, |kind| kind.port);
     let (hostname, port) = match (port, with_port(&hostname)) {
         (Some(port), _) => (hostname, port),
@@ -85,11 +60,7 @@ async fn put(api: Arc<Api>, call: Call<PluginName, NoQuery, Offered>) -> ApiResu
         connections,
         workspaces,
     };
-    let command = Command::ChangeOffer(ChangeOffer {
-        name: call.path,
-        offer: Some(offer),
-        is_moved,
-    });
+    let command = Command::ChangeOffer(ChangeOffer { name: call.path, offer: Some(offer), is_moved });
     api.submit(call.key.once(command)).await
 }
 
@@ -103,11 +74,7 @@ fn with_port(hostname: &str) -> Option<(&str, u16)> {
 
 async fn remove(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<()> {
     find(&api, &call.path)?;
-    let command = Command::ChangeOffer(ChangeOffer {
-        name: call.path,
-        offer: None,
-        is_moved: false,
-    });
+    let command = Command::ChangeOffer(ChangeOffer { name: call.path, offer: None, is_moved: false });
     api.submit(call.key.once(command)).await
 }
 
@@ -120,11 +87,7 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
     };
     let checked = services::check(&call.path, offer, &api.context).await;
     let version = checked.map_err(|error| {
-        Failure::bad_gateway(
-            "server_unusable",
-            "The server cannot be used.",
-            format!("{server}: {error}."),
-        )
+        Failure::bad_gateway("server_unusable", "The server cannot be used.", format!("{server}: {error}."))
     })?;
     Ok(OfferChecked { version })
 }
@@ -132,8 +95,7 @@ async fn check(api: Arc<Api>, call: Call<PluginName>) -> ApiResult<OfferChecked>
 fn find(api: &Api, name: &PluginName) -> ApiResult<Offer> {
     let offer = api.read(|state| state.offers().get(name).cloned());
     offer.ok_or_else(|| {
-        let reason =
-            format!("There is no offer `{name}`; `pm service offer list` lists all offers.");
+        let reason = format!("There is no offer `{name}`; `pm service offer list` lists all offers.");
         Failure::not_found("offer_not_found", reason)
     })
 }

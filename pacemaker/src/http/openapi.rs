@@ -38,14 +38,9 @@ fn build() -> Value {
     let mut generator = settings.into_generator();
     let problem = generator.subschema_for::<Problem>();
     let mut paths = Map::new();
-    for Route {
-        declared: endpoint, ..
-    } in endpoints()
-    {
+    for Route { declared: endpoint, .. } in endpoints() {
         let operation = operation(&endpoint, &mut generator);
-        let methods = paths
-            .entry(endpoint.path)
-            .or_insert_with(|| Value::Object(Map::new()));
+        let methods = paths.entry(endpoint.path).or_insert_with(|| Value::Object(Map::new()));
         if let Value::Object(methods) = methods {
             methods.insert(endpoint.method.to_ascii_lowercase(), operation);
         }
@@ -79,33 +74,23 @@ fn build() -> Value {
 fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) -> Value {
     let mut responses = Map::new();
     for reply in &endpoint.responses {
-        responses.insert(
-            reply.status.to_string(),
-            response(endpoint, reply, generator),
-        );
+        responses.insert(reply.status.to_string(), response(endpoint, reply, generator));
     }
-    let error = if endpoint.method == "HEAD" {
-        "#/components/responses/Refusal"
-    } else {
-        "#/components/responses/Problem"
-    };
+    let error =
+        if endpoint.method == "HEAD" { "#/components/responses/Refusal" } else { "#/components/responses/Problem" };
     responses.insert("default".to_owned(), json!({ "$ref": error }));
     let (security, access) = match endpoint.access {
         Access::Public => (json!([]), "Anyone."),
         Access::Peer => (json!([{ "certificate": [] }]), "Pacemakers."),
         Access::Renewal => (json!([{ "certificate": [] }]), "Nodes."),
-        Access::Node | Access::Roles(_) => (
-            json!([{ "bearer": [] }, { "certificate": [] }]),
-            "Nodes and administrators.",
-        ),
+        Access::Node | Access::Roles(_) => {
+            (json!([{ "bearer": [] }, { "certificate": [] }]), "Nodes and administrators.")
+        }
         Access::Keepers(_) => (
             json!([{ "bearer": [] }, { "certificate": [] }]),
             "People who have logged in, administrators and pacemakers.",
         ),
-        Access::Known => (
-            json!([{ "bearer": [] }, { "certificate": [] }]),
-            "Nodes, and everyone with a token.",
-        ),
+        Access::Known => (json!([{ "bearer": [] }, { "certificate": [] }]), "Nodes, and everyone with a token."),
         Access::RolesAnd(_, role) => (
             json!([{ "bearer": [] }, { "certificate": [] }]),
             match role {
@@ -145,21 +130,14 @@ fn operation(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) ->
     operation
 }
 
-fn response(
-    endpoint: &EndpointDeclaration,
-    reply: &ResponseSpec,
-    generator: &mut SchemaGenerator,
-) -> Value {
+fn response(endpoint: &EndpointDeclaration, reply: &ResponseSpec, generator: &mut SchemaGenerator) -> Value {
     let mut headers = reply.headers.to_vec();
     if reply.status == 200 && endpoint.is_fresh {
         headers.push(STALE);
     }
-    let mut response =
-        json!({ "description": reply.description.unwrap_or_else(|| describe(reply.status)) });
+    let mut response = json!({ "description": reply.description.unwrap_or_else(|| describe(reply.status)) });
     if !headers.is_empty() {
-        let headers = headers
-            .iter()
-            .map(|name| (canonical_name(name), describe_header(name)));
+        let headers = headers.iter().map(|name| (canonical_name(name), describe_header(name)));
         response["headers"] = headers.collect();
     }
     if let Some(content) = content(reply.body, generator) {
@@ -174,15 +152,9 @@ fn content(shape: BodyShape, generator: &mut SchemaGenerator) -> Option<Value> {
         BodyShape::Json(schema) => ("application/json", json!(schema(generator))),
         BodyShape::AnyJson => ("application/json", json!({ "type": "object" })),
         // Generators of clients recognize bytes only by this format.
-        BodyShape::Octets => (
-            "application/octet-stream",
-            json!({ "type": "string", "format": "binary" }),
-        ),
+        BodyShape::Octets => ("application/octet-stream", json!({ "type": "string", "format": "binary" })),
         BodyShape::Text => ("text/plain", json!({ "type": "string" })),
-        BodyShape::Problem => (
-            PROBLEM_CONTENT_TYPE,
-            json!(generator.subschema_for::<Problem>()),
-        ),
+        BodyShape::Problem => (PROBLEM_CONTENT_TYPE, json!(generator.subschema_for::<Problem>())),
     };
     Some(json!({ kind: { "schema": schema } }))
 }

@@ -54,11 +54,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
     ]
 }
 
-async fn lookup(
-    State(api): State<Arc<Api>>,
-    caller: Caller,
-    Path(digest): Path<Digest>,
-) -> ApiResult<Response> {
+async fn lookup(State(api): State<Arc<Api>>, caller: Caller, Path(digest): Path<Digest>) -> ApiResult<Response> {
     let file = incoming(&api, &caller, &digest).await;
     if !file.is_shared() {
         return Err(not_found(&digest, received_bytes(&api, file).await?));
@@ -86,20 +82,13 @@ pub(crate) async fn check_usable(api: &Api, caller: &Caller, digest: &Digest) ->
         return Err(no_package(digest).into());
     }
     let is_known = committed_size(api, digest).is_some();
-    if is_known
-        && stored(api, digest).await?.is_none()
-        && !api.packages.fetches.is_on_peer(digest).await
-    {
+    if is_known && stored(api, digest).await?.is_none() && !api.packages.fetches.is_on_peer(digest).await {
         return Err(not_found(digest, received_bytes(api, digest).await?));
     }
     Ok(())
 }
 
-async fn download(
-    State(api): State<Arc<Api>>,
-    Path(digest): Path<Digest>,
-    headers: HeaderMap,
-) -> ApiResult<Response> {
+async fn download(State(api): State<Arc<Api>>, Path(digest): Path<Digest>, headers: HeaderMap) -> ApiResult<Response> {
     let local_size = stored(&api, &digest).await?;
     if local_size.is_none() && committed_size(&api, &digest).is_none() {
         // It may have been committed a moment ago, through another pacemaker.
@@ -141,19 +130,12 @@ async fn upload(
     }
     let was_committed = commit(&api, digest, received, uploader).await?;
     drop(gc_guard);
-    let status = if was_committed {
-        StatusCode::OK
-    } else {
-        StatusCode::CREATED
-    };
+    let status = if was_committed { StatusCode::OK } else { StatusCode::CREATED };
     Ok(status.into_response())
 }
 
 /// HEAD [`REPLICA_PACKAGE`](crate::consensus::peer_requests::REPLICA_PACKAGE).
-pub(crate) async fn replica_lookup(
-    State(api): State<Arc<Api>>,
-    Path(digest): Path<Digest>,
-) -> ApiResult<Response> {
+pub(crate) async fn replica_lookup(State(api): State<Arc<Api>>, Path(digest): Path<Digest>) -> ApiResult<Response> {
     let gc_guard = api.packages.store.pin(&digest);
     let Some(size) = stored(&api, &digest).await? else {
         return Err(not_found(&digest, received_bytes(&api, &digest).await?));
@@ -245,23 +227,14 @@ async fn receive<E>(
             counter.inc_by(chunk.len() as u64);
         }
     });
-    api.packages
-        .store
-        .receive(file, offset, total, counted)
-        .await
-        .map_err(|error| refusal(error, total))
+    api.packages.store.receive(file, offset, total, counted).await.map_err(|error| refusal(error, total))
 }
 
 /// Copies a complete package to a majority, and adds it to the state. Returns true if it was there before.
 ///
 /// An `uploader` may use the package only because they have uploaded it, and does not learn whether it was there
 /// before.
-async fn commit(
-    api: &Api,
-    digest: Digest,
-    received: UploadProgress,
-    uploader: Option<Author>,
-) -> ApiResult<bool> {
+async fn commit(api: &Api, digest: Digest, received: UploadProgress, uploader: Option<Author>) -> ApiResult<bool> {
     let Some(size) = stored(api, &digest).await? else {
         return Err(not_found(&digest, 0));
     };
@@ -293,9 +266,7 @@ async fn commit(
 /// The upload of a package. Users who may not use the package can only continue what they have sent themselves.
 async fn incoming(api: &Api, caller: &Caller, digest: &Digest) -> Incoming {
     match caller.user() {
-        Some(user) if !may_use(api, caller, digest).await => {
-            Incoming::from_start(digest, &user.holder.name)
-        }
+        Some(user) if !may_use(api, caller, digest).await => Incoming::from_start(digest, &user.holder.name),
         Some(_) | None => Incoming::from(digest),
     }
 }
@@ -325,10 +296,7 @@ async fn renew(api: &Api, digest: &Digest, size: u64) -> ApiResult<()> {
         })
     });
     if is_old {
-        let package = PackageReference {
-            digest: digest.clone(),
-            size,
-        };
+        let package = PackageReference { digest: digest.clone(), size };
         propose(api, Command::CommitPackage(CommitPackage { package })).await?;
     }
     Ok(())
@@ -355,27 +323,15 @@ fn committed_size(api: &Api, digest: &Digest) -> Option<u64> {
 }
 
 async fn stored(api: &Api, digest: &Digest) -> ApiResult<Option<u64>> {
-    api.packages
-        .store
-        .size(digest)
-        .await
-        .map_err(|error| Failure::internal("looking up a package", &error))
+    api.packages.store.size(digest).await.map_err(|error| Failure::internal("looking up a package", &error))
 }
 
 async fn received_bytes(api: &Api, file: impl Into<Incoming>) -> ApiResult<u64> {
-    api.packages
-        .store
-        .partial_size(file)
-        .await
-        .map_err(|error| Failure::internal("looking up a package", &error))
+    api.packages.store.partial_size(file).await.map_err(|error| Failure::internal("looking up a package", &error))
 }
 
 async fn make_durable(api: &Api, digest: &Digest) -> ApiResult<()> {
-    api.packages
-        .store
-        .make_durable(digest)
-        .await
-        .map_err(|error| Failure::internal("storing a package", &error))
+    api.packages.store.make_durable(digest).await.map_err(|error| Failure::internal("storing a package", &error))
 }
 
 async fn read(
@@ -384,18 +340,12 @@ async fn read(
     size: u64,
     offset: u64,
 ) -> ApiResult<Option<impl Stream<Item = io::Result<Bytes>> + Send + use<>>> {
-    api.packages
-        .store
-        .read(digest, size, offset)
-        .await
-        .map_err(|error| Failure::internal("reading a package", &error))
+    api.packages.store.read(digest, size, offset).await.map_err(|error| Failure::internal("reading a package", &error))
 }
 
 fn size_response(size: u64) -> Response {
     let mut response = StatusCode::OK.into_response();
-    response
-        .headers_mut()
-        .insert(CONTENT_LENGTH, HeaderValue::from(size));
+    response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(size));
     response
 }
 
@@ -418,10 +368,7 @@ fn respond(
     });
     let mut response = Body::from_stream(bytes).into_response();
     let headers = response.headers_mut();
-    headers.insert(
-        CONTENT_TYPE,
-        HeaderValue::from_static("application/octet-stream"),
-    );
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(CONTENT_LENGTH, HeaderValue::from(size - offset));
     if offset > 0 {
@@ -434,16 +381,9 @@ fn respond(
 }
 
 fn number(headers: &HeaderMap, name: &'static str) -> ApiResult<u64> {
-    headers
-        .get(name)
-        .and_then(|value| value.to_str().ok())
-        .and_then(|value| value.parse().ok())
-        .ok_or_else(|| {
-            Failure::bad_request(
-                "upload_headers",
-                format!("An upload needs the header `{name}` with a number of bytes."),
-            )
-        })
+    headers.get(name).and_then(|value| value.to_str().ok()).and_then(|value| value.parse().ok()).ok_or_else(|| {
+        Failure::bad_request("upload_headers", format!("An upload needs the header `{name}` with a number of bytes."))
+    })
 }
 
 /// The offset at which the answer begins.
@@ -451,24 +391,18 @@ fn offset_of(headers: &HeaderMap, size: u64) -> ApiResult<u64> {
     let Some(range) = headers.get(RANGE) else {
         return Ok(0);
     };
-    range_start(range)
-        .filter(|offset| *offset <= size)
-        .ok_or_else(|| {
-            Failure::new(
-                StatusCode::RANGE_NOT_SATISFIABLE,
-                "range_invalid",
-                "The range is not valid.",
-                format!("Only ranges of the form `bytes=N-` are supported, with N at most {size}."),
-            )
-        })
+    range_start(range).filter(|offset| *offset <= size).ok_or_else(|| {
+        Failure::new(
+            StatusCode::RANGE_NOT_SATISFIABLE,
+            "range_invalid",
+            "The range is not valid.",
+            format!("Only ranges of the form `bytes=N-` are supported, with N at most {size}."),
+        )
+    })
 }
 
 fn range_start(range: &HeaderValue) -> Option<u64> {
-    let number = range
-        .to_str()
-        .ok()?
-        .strip_prefix("bytes=")?
-        .strip_suffix('-')?;
+    let number = range.to_str().ok()?.strip_prefix("bytes=")?.strip_suffix('-')?;
     number.parse().ok()
 }
 

@@ -26,11 +26,7 @@ pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -
         Err(refusal) => return refusal.into_response(),
     };
     let upgrading = hyper::upgrade::on(&mut request);
-    let service = Service {
-        proposer: api.proposer.clone(),
-        leader: api.leader.clone(),
-        members: api.members.clone(),
-    };
+    let service = Service { proposer: api.proposer.clone(), leader: api.leader.clone(), members: api.members.clone() };
     let mut removed = api.proposer.removed();
     let (proposer, replica) = (api.proposer.clone(), Arc::clone(&api.replica));
     let stop = api.peer_shutdown.clone();
@@ -65,26 +61,15 @@ pub(crate) async fn connect(State(api): State<Arc<Api>>, mut request: Request) -
 }
 
 /// Identifies the peer, or refuses it.
-fn admit(
-    api: &Api,
-    request: &HeaderMap,
-    identity: Option<&PeerIdentity>,
-) -> Result<Hello, Refusal> {
+fn admit(api: &Api, request: &HeaderMap, identity: Option<&PeerIdentity>) -> Result<Hello, Refusal> {
     let hello = handshake(api, request, identity)?;
     let refuse = |code, detail: String| {
-        if api
-            .peers
-            .refusals()
-            .should_log(hello.member, code, Instant::now())
-        {
+        if api.peers.refusals().should_log(hello.member, code, Instant::now()) {
             tracing::warn!(member = hello.member, code, detail, "refused a pacemaker");
         }
         let title = "The pacemaker was refused.";
         let failure = Failure::denied(code, title, detail);
-        Err(Refusal {
-            code,
-            failure: Box::new(failure),
-        })
+        Err(Refusal { code, failure: Box::new(failure) })
     };
     if identity.is_some_and(|identity| identity.node.0 != hello.member) {
         let detail = format!("The certificate does not belong to node {}.", hello.member);
@@ -116,30 +101,18 @@ fn admit(
         return refuse(RELEASE_TOO_OLD, detail);
     }
     match api.proposer.address_of(hello.member) {
-        Some(location)
-            if !location.incarnation.is_empty() && location.incarnation != hello.incarnation =>
-        {
-            let detail = format!(
-                "Member {} has lost its log; it must join again as a new node.",
-                hello.member
-            );
+        Some(location) if !location.incarnation.is_empty() && location.incarnation != hello.incarnation => {
+            let detail = format!("Member {} has lost its log; it must join again as a new node.", hello.member);
             refuse("log_lost", detail)
         }
         Some(_) => Ok(hello),
         None if may_be_unknown(api, hello.member) => Ok(hello),
-        None => refuse(
-            "not_a_member",
-            format!("There is no member {}.", hello.member),
-        ),
+        None => refuse("not_a_member", format!("There is no member {}.", hello.member)),
     }
 }
 
 /// Reads how a pacemaker of this cluster introduces itself.
-fn handshake(
-    api: &Api,
-    request: &HeaderMap,
-    identity: Option<&PeerIdentity>,
-) -> Result<Hello, Refusal> {
+fn handshake(api: &Api, request: &HeaderMap, identity: Option<&PeerIdentity>) -> Result<Hello, Refusal> {
     let is_known = match &api.tls {
         Some(_) => identity.is_some_and(|identity| identity.is_pacemaker_at(wall_clock())),
         None => has_token(api, request),
@@ -147,23 +120,17 @@ fn handshake(
     if !is_known {
         return Err(Refusal {
             code: "unauthenticated",
-            failure: Box::new(Failure::unauthenticated(
-                "Only pacemakers of this cluster may connect here.",
-            )),
+            failure: Box::new(Failure::unauthenticated("Only pacemakers of this cluster may connect here.")),
         });
     }
-    let is_upgrade = request
-        .get(UPGRADE)
-        .is_some_and(|protocol| protocol == PROTOCOL);
-    Hello::read(request)
-        .filter(|_| is_upgrade)
-        .ok_or_else(|| Refusal {
-            code: "upgrade_needed",
-            failure: Box::new(Failure::bad_request(
-                "upgrade_needed",
-                format!("This path is only for the protocol {PROTOCOL}, between pacemakers."),
-            )),
-        })
+    let is_upgrade = request.get(UPGRADE).is_some_and(|protocol| protocol == PROTOCOL);
+    Hello::read(request).filter(|_| is_upgrade).ok_or_else(|| Refusal {
+        code: "upgrade_needed",
+        failure: Box::new(Failure::bad_request(
+            "upgrade_needed",
+            format!("This path is only for the protocol {PROTOCOL}, between pacemakers."),
+        )),
+    })
 }
 
 /// A member that is unknown here may still be the leader, because this log or this state may be behind. Numbers are
@@ -171,21 +138,16 @@ fn handshake(
 fn may_be_unknown(api: &Api, member: u64) -> bool {
     api.read(|state| {
         let node = state.node(NodeId(member));
-        let is_pacemaker =
-            node.is_some_and(|node| node.description.roles.contains(&Role::Pacemaker));
+        let is_pacemaker = node.is_some_and(|node| node.description.roles.contains(&Role::Pacemaker));
         is_pacemaker || (node.is_none() && !state.was_removed(NodeId(member)))
     })
 }
 
 /// True if the request has the token that nodes share in clusters without TLS.
 fn has_token(api: &Api, request: &HeaderMap) -> bool {
-    let shown = request
-        .get(AUTHORIZATION)
-        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let shown = request.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     // Hashes are compared, so that the duration reveals nothing about the token.
-    shown.is_some_and(|shown| {
-        crate::config::token_hash(shown) == crate::config::token_hash(&api.node_token)
-    })
+    shown.is_some_and(|shown| crate::config::token_hash(shown) == crate::config::token_hash(&api.node_token))
 }
 
 /// A refusal whose code a peer can read without the body.
@@ -197,9 +159,7 @@ struct Refusal {
 impl axum::response::IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let mut response = (*self.failure).into_response();
-        response
-            .headers_mut()
-            .insert(headers::REFUSAL, HeaderValue::from_static(self.code));
+        response.headers_mut().insert(headers::REFUSAL, HeaderValue::from_static(self.code));
         response
     }
 }

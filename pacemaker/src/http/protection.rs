@@ -11,8 +11,8 @@ mod request;
 use std::sync::Arc;
 
 use common::api::protection::{
-    APPROVE, ApprovalView, Approvers, BEGIN, END, ProtectionView, REJECT, REQUESTS, RETURN,
-    ReturnRequest, SET_APPROVERS, VIEW,
+    APPROVE, ApprovalView, Approvers, BEGIN, END, ProtectionView, REJECT, REQUESTS, RETURN, ReturnRequest,
+    SET_APPROVERS, VIEW,
 };
 use common::api::sessions::LogInRequest;
 use common::api::{JobStarted, NoQuery};
@@ -35,9 +35,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         typed(&END, end),
         typed(&RETURN, return_to_point),
         typed(&SET_APPROVERS, set_approvers),
-        typed(&REQUESTS, async |api, call: Call| {
-            Ok(visible_requests(&api, &call.caller))
-        }),
+        typed(&REQUESTS, async |api, call: Call| Ok(visible_requests(&api, &call.caller))),
         typed(&APPROVE, approve),
         typed(&REJECT, reject),
     ]
@@ -51,50 +49,27 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<ProtectionV
 async fn begin(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Approvers>) -> ApiResult<()> {
     // The first protection gives its approvers a say in the whole cluster.
     api.read(|state| match call.caller.user() {
-        Some(user)
-            if !state.has_protection()
-                && !call.caller.has_role(state, UserRole::Admin, Scope::Cluster) =>
-        {
+        Some(user) if !state.has_protection() && !call.caller.has_role(state, UserRole::Admin, Scope::Cluster) => {
             Err(user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)))
         }
         Some(_) | None => Ok(()),
     })?;
-    let command = Command::Protect(Protect {
-        application: call.path,
-        approvers: Some(call.body.approvers),
-    });
+    let command = Command::Protect(Protect { application: call.path, approvers: Some(call.body.approvers) });
     api.submit(call.key.once(command)).await
 }
 
 async fn end(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
-    let command = Command::Protect(Protect {
-        application: call.path,
-        approvers: None,
-    });
+    let command = Command::Protect(Protect { application: call.path, approvers: None });
     api.submit(call.key.once(command)).await
 }
 
-async fn return_to_point(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, ReturnRequest>,
-) -> ApiResult<JobStarted> {
+async fn return_to_point(api: Arc<Api>, call: Call<ApplicationId, NoQuery, ReturnRequest>) -> ApiResult<JobStarted> {
     let services = api.read(|state| {
-        let points = &state
-            .applications()
-            .get(&call.path)?
-            .protection
-            .as_ref()?
-            .points;
-        let point = points
-            .iter()
-            .find(|point| point.number == call.body.point)?;
+        let points = &state.applications().get(&call.path)?.protection.as_ref()?.points;
+        let point = points.iter().find(|point| point.number == call.body.point)?;
         (!call.body.no_data).then(|| point.services.clone())
     });
-    for (service, _) in services
-        .iter()
-        .flatten()
-        .filter(|(_, backup)| backup.is_none())
-    {
+    for (service, _) in services.iter().flatten().filter(|(_, backup)| backup.is_none()) {
         super::recovery::complete_archive(&api, call.path, service).await?;
     }
     let command = Command::ReturnToPoint(ReturnToPoint {
@@ -121,44 +96,27 @@ fn visible_requests(api: &Api, caller: &Caller) -> Vec<ApprovalView> {
         let name = holder.user.as_ref();
         let is_approver = holder.is_login && name.is_some_and(|name| state.is_approver(name));
         let all = state.open_requests(now);
-        let visible = all.filter(|request| {
-            is_approver || caller.has_role(state, UserRole::Developer, request.scope)
-        });
+        let visible = all.filter(|request| is_approver || caller.has_role(state, UserRole::Developer, request.scope));
         visible.map(|request| request.view.clone()).collect()
     })
 }
 
 async fn approve(api: Arc<Api>, call: Call<u64, NoQuery, LogInRequest>) -> ApiResult<()> {
     let Some(login) = sessions::verify(&api, call.body, call.sender.0).await? else {
-        return Err(Failure::bad_request(
-            "body_invalid",
-            "`hash` must be that of a new secret.",
-        ));
+        return Err(Failure::bad_request("body_invalid", "`hash` must be that of a new secret."));
     };
     let command = sessions::by_user(login, |login| {
-        Command::DecideApproval(DecideApproval {
-            number: call.path,
-            login: Some(Box::new(login)),
-        })
+        Command::DecideApproval(DecideApproval { number: call.path, login: Some(Box::new(login)) })
     });
     api.submit(command).await
 }
 
 async fn reject(api: Arc<Api>, call: Call<u64>) -> ApiResult<()> {
     let number = call.path;
-    if visible_requests(&api, &call.caller)
-        .iter()
-        .all(|request| request.number != number)
-    {
-        return Err(Failure::not_found(
-            "approval_not_found",
-            "No such request is waiting.",
-        ));
+    if visible_requests(&api, &call.caller).iter().all(|request| request.number != number) {
+        return Err(Failure::not_found("approval_not_found", "No such request is waiting."));
     }
-    let command = Command::DecideApproval(DecideApproval {
-        number,
-        login: None,
-    });
+    let command = Command::DecideApproval(DecideApproval { number, login: None });
     api.submit(authored(command, &call.caller)).await
 }
 

@@ -14,16 +14,9 @@ use crate::http::error::{ApiResult, Failure};
 
 /// Refuses a machine that is to be a pacemaker but could not read the log. Hearts and routers of any version are
 /// welcome.
-pub(crate) fn check_pacemaker(
-    api: &Api,
-    request: &HeaderMap,
-    description: &NodeDescription,
-) -> ApiResult<()> {
+pub(crate) fn check_pacemaker(api: &Api, request: &HeaderMap, description: &NodeDescription) -> ApiResult<()> {
     let header = request.get(RELEASE).and_then(|value| value.to_str().ok());
-    let (found, active) = (
-        ProtocolVersion::from_header(header),
-        api.read(State::protocol),
-    );
+    let (found, active) = (ProtocolVersion::from_header(header), api.read(State::protocol));
     if found >= active || !description.roles.contains(&Role::Pacemaker) {
         return Ok(());
     }
@@ -38,17 +31,11 @@ pub(crate) fn check_pacemaker(
 }
 
 /// The protocol version of a node, from its last report or from the connections between pacemakers.
-pub(crate) fn protocol_of(
-    api: &Api,
-    reports: Option<&NodeReports>,
-    node: NodeId,
-) -> Option<ProtocolVersion> {
+pub(crate) fn protocol_of(api: &Api, reports: Option<&NodeReports>, node: NodeId) -> Option<ProtocolVersion> {
     let reported = reports.and_then(|reports| {
         let heart = reports.hearts.get(&node);
         let router = reports.routers.get(&node);
-        heart
-            .map(|report| report.report.protocol)
-            .or_else(|| router.map(|report| report.report.protocol))
+        heart.map(|report| report.report.protocol).or_else(|| router.map(|report| report.report.protocol))
     });
     let is_local = node.0 == api.member;
     reported

@@ -17,41 +17,24 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&ARCHIVE, archive), typed(&RECOVER, recover)]
 }
 
-async fn archive(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName)>,
-) -> ApiResult<ArchiveView> {
+async fn archive(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<ArchiveView> {
     let ((application, service), now) = (call.path, api.replica.now());
     complete_archive(&api, application, &service).await?;
     let view = |state: &State| state.archive_view(application, &service, now);
     Ok(api.read(view)?)
 }
 
-async fn recover(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName), NoQuery, RecoverRequest>,
-) -> ApiResult<()> {
+async fn recover(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery, RecoverRequest>) -> ApiResult<()> {
     let (application, service) = call.path;
-    let command = Command::OrderRecovery(OrderRecovery {
-        application,
-        service,
-        to: call.body.to,
-    });
+    let command = Command::OrderRecovery(OrderRecovery { application, service, to: call.body.to });
     api.submit(call.key.once(command)).await
 }
 
 /// Adds what only the bucket knows to the archive of a lost service, before a source is chosen.
-pub(super) async fn complete_archive(
-    api: &Api,
-    application: ApplicationId,
-    service: &ServiceName,
-) -> ApiResult<()> {
+pub(super) async fn complete_archive(api: &Api, application: ApplicationId, service: &ServiceName) -> ApiResult<()> {
     if !api.read(|state| state.is_lost(application, service)) {
         return Ok(());
     }
-    let read = api
-        .backups()
-        .read_index(&(application, service.clone()))
-        .await;
+    let read = api.backups().read_index(&(application, service.clone())).await;
     read.map_err(|error| copy_failed(service, &error))
 }

@@ -34,16 +34,8 @@ async fn list(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<Vec<Registr
     Ok(api.read(|state| state.registries(&call.path).map(|(view, _)| view).collect()))
 }
 
-async fn add(
-    api: Arc<Api>,
-    call: Call<WorkspaceStub, NoQuery, NewRegistry>,
-) -> ApiResult<RegistryView> {
-    let NewRegistry {
-        registry,
-        mirror,
-        username,
-        password,
-    } = call.body;
+async fn add(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, NewRegistry>) -> ApiResult<RegistryView> {
+    let NewRegistry { registry, mirror, username, password } = call.body;
     let (registry, mirror) = (host(&registry)?, mirror.as_deref().map(host).transpose()?);
     let login = match (username.clone(), password) {
         (None, None) => None,
@@ -51,55 +43,34 @@ async fn add(
             Some((name, password))
         }
         _ => {
-            let reason = format!(
-                "A login needs a user name and a password, with at most {LOGIN_MAX_BYTES} bytes."
-            );
+            let reason = format!("A login needs a user name and a password, with at most {LOGIN_MAX_BYTES} bytes.");
             return Err(Failure::bad_request("registry_invalid", reason));
         }
     };
-    let access = RegistryAccess {
-        registry: registry.clone(),
-        mirror: mirror.clone(),
-        login,
-    };
-    let text = serde_json::to_string(&access)
-        .map_err(|error| Failure::internal("storing a login", &error))?;
+    let access = RegistryAccess { registry: registry.clone(), mirror: mirror.clone(), login };
+    let text = serde_json::to_string(&access).map_err(|error| Failure::internal("storing a login", &error))?;
     let command = SetRegistry {
         workspace: call.path,
         host: registry.clone(),
         registry: Some(Registry {
             mirror: mirror.clone(),
             username: username.clone(),
-            access: api
-                .context
-                .sealer
-                .seal(&RegistryAccess::variable(&registry), &text),
+            access: api.context.sealer.seal(&RegistryAccess::variable(&registry), &text),
         }),
     };
-    api.propose(call.key.once(Command::SetRegistry(command)))
-        .await?;
-    Ok(RegistryView {
-        registry,
-        mirror,
-        username,
-    })
+    api.propose(call.key.once(Command::SetRegistry(command))).await?;
+    Ok(RegistryView { registry, mirror, username })
 }
 
 async fn remove(api: Arc<Api>, call: Call<(WorkspaceStub, String)>) -> ApiResult<()> {
     let (workspace, name) = call.path;
-    let command = SetRegistry {
-        workspace,
-        host: host(&name)?,
-        registry: None,
-    };
-    api.submit(call.key.once(Command::SetRegistry(command)))
-        .await
+    let command = SetRegistry { workspace, host: host(&name)?, registry: None };
+    api.submit(call.key.once(Command::SetRegistry(command))).await
 }
 
 /// The response is always the same, so it reveals nothing.
 async fn hook(State(api): State<Arc<Api>>, Raw(body): Raw) -> &'static str {
-    api.image_updates
-        .handle_webhook(&String::from_utf8_lossy(&body));
+    api.image_updates.handle_webhook(&String::from_utf8_lossy(&body));
     "Applications with `auto_update` will look for a newer image.\n"
 }
 

@@ -36,15 +36,12 @@ const LOOKUP: Endpoint<Digest, NoQuery, (), ()> = Endpoint::head(
 .or(ABSENT)
 .answers(200);
 
-const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> = Endpoint::get(
-    REPLICA_PACKAGE,
-    "download the package",
-    "Between pacemakers: a package from this pacemaker's disk",
-)
-.access(PACEMAKERS)
-.waits()
-.headers(&[("range", false)])
-.or(PARTIAL);
+const DOWNLOAD: Endpoint<Digest, NoQuery, (), Octets> =
+    Endpoint::get(REPLICA_PACKAGE, "download the package", "Between pacemakers: a package from this pacemaker's disk")
+        .access(PACEMAKERS)
+        .waits()
+        .headers(&[("range", false)])
+        .or(PARTIAL);
 
 const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
     REPLICA_PACKAGE,
@@ -57,19 +54,13 @@ const UPLOAD: Endpoint<Digest, NoQuery, Octets, ()> = Endpoint::put(
 .or(UPLOAD_REPLIES)
 .answers(200);
 
-const JOB_LOG: Endpoint<JobId, CopyQuery, (), Text> = Endpoint::get(
-    REPLICA_JOB_LOG,
-    "read the job's log",
-    "Between pacemakers: a job's log from this pacemaker's disk",
-)
-.access(PACEMAKERS);
+const JOB_LOG: Endpoint<JobId, CopyQuery, (), Text> =
+    Endpoint::get(REPLICA_JOB_LOG, "read the job's log", "Between pacemakers: a job's log from this pacemaker's disk")
+        .access(PACEMAKERS);
 
-const PUT_JOB_LOG: Endpoint<JobId, PutQuery, Octets, ()> = Endpoint::post(
-    REPLICA_JOB_LOG,
-    "write the job's log",
-    "Between pacemakers: store a job's log from an offset on",
-)
-.access(PACEMAKERS);
+const PUT_JOB_LOG: Endpoint<JobId, PutQuery, Octets, ()> =
+    Endpoint::post(REPLICA_JOB_LOG, "write the job's log", "Between pacemakers: store a job's log from an offset on")
+        .access(PACEMAKERS);
 
 const CRON_LOG: Endpoint<RunId, common::api::crons::RunLogQuery, (), Text> = Endpoint::get(
     REPLICA_CRON_LOG,

@@ -23,11 +23,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![raw(&REPORT, post(receive)).body_limit(REPORT_MAX_BYTES)]
 }
 
-async fn receive(
-    State(api): State<Arc<Api>>,
-    caller: Caller,
-    Json(report): Json<Report>,
-) -> ApiResult<Response> {
+async fn receive(State(api): State<Arc<Api>>, caller: Caller, Json(report): Json<Report>) -> ApiResult<Response> {
     let node = report.node;
     caller.check_acts_for(node)?;
     let (is_known, is_draining, other_cluster) = api.read(|state| {
@@ -42,10 +38,7 @@ async fn receive(
         return Err(missing(node));
     }
     let record = api.read(|state| RecordRouterPorts::if_new(state, node, report.router.as_ref()?));
-    api.leader
-        .report(report)
-        .await
-        .map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
+    api.leader.report(report).await.map_err(|error| Failure::unavailable("no_leader", error.to_string()))?;
     if let Some(record) = record
         && let Err(failure) = api.propose(Command::RecordRouterPorts(record)).await
     {
@@ -53,9 +46,7 @@ async fn receive(
     }
     let mut answer = StatusCode::NO_CONTENT.into_response();
     if is_draining {
-        answer
-            .headers_mut()
-            .insert(DRAINING, HeaderValue::from_static("true"));
+        answer.headers_mut().insert(DRAINING, HeaderValue::from_static("true"));
     }
     Ok(answer)
 }

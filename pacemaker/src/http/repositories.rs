@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::repositories::{
-    CONNECT, ConnectRepository, ConnectedRepository, DISCONNECT, FETCH, HEAD, HOOK,
-    HOOK_SECRET_MIN_CHARACTERS, RENEW, RepositoryView, VIEW,
+    CONNECT, ConnectRepository, ConnectedRepository, DISCONNECT, FETCH, HEAD, HOOK, HOOK_SECRET_MIN_CHARACTERS, RENEW,
+    RepositoryView, VIEW,
 };
 use common::forge::{self, Forge};
 use common::id::{ApplicationId, ApplicationName, WorkspaceStub};
@@ -36,10 +36,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
     ]
 }
 
-async fn connect(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, ConnectRepository>,
-) -> ApiResult<ConnectedRepository> {
+async fn connect(api: Arc<Api>, call: Call<(), NoQuery, ConnectRepository>) -> ApiResult<ConnectedRepository> {
     let mut wanted = call.body;
     let (workspace, name) = (&wanted.workspace, &wanted.application);
     api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
@@ -48,8 +45,7 @@ async fn connect(
     let branch = wanted.branch.or_else(|| before.as_ref()?.branch.clone());
     wanted.branch = branch.filter(|branch| branch != HEAD);
     let mut watch = api.read(|state| watch_of(state, &wanted))?;
-    let is_replaced =
-        |state: &State| Some(state.deployed_to(workspace, name)?.is_branch_replaced());
+    let is_replaced = |state: &State| Some(state.deployed_to(workspace, name)?.is_branch_replaced());
     let keeps_release = api.read(is_replaced) == Some(true);
     if keeps_release {
         // No fetch follows, so a look must find a newer commit. An older leader's look would undo the rollback.
@@ -57,11 +53,7 @@ async fn connect(
     }
     let secrets = secrets_of(&api, before.as_ref(), &wanted)?;
     let has_private_previews = api.read(|state| has_private_previews(state, &wanted));
-    let hook_secret = secrets
-        .keys
-        .password
-        .is_some()
-        .then(|| secrets.hook.clone());
+    let hook_secret = secrets.keys.password.is_some().then(|| secrets.hook.clone());
     let secrets = secrets.seal(&api.context);
     let repository = Repository {
         url: wanted.url,
@@ -92,10 +84,7 @@ async fn connect(
     }
     let mut view = show(&api, id)?;
     view.hook_failure = hook_failure;
-    Ok(ConnectedRepository {
-        view,
-        keeps_release,
-    })
+    Ok(ConnectedRepository { view, keeps_release })
 }
 
 async fn renew(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Keys>) -> ApiResult<()> {
@@ -132,21 +121,13 @@ async fn add_hook(
         return Ok(None);
     }
     let url = api.public_url(&HOOK.path_to(&application));
-    let action = ForgeAction::SetHook {
-        url: url.clone(),
-        secret: Some(secret),
-    };
+    let action = ForgeAction::SetHook { url: url.clone(), secret: Some(secret) };
     let result = ask_forge(api, application, repository, action).await;
     if let (None, Some(forge)) = (&result.error, result.forge) {
         if repository.watch.hook_url.as_ref() != Some(&url) {
             remove_hook(api, application, repository).await;
         }
-        api.propose(Command::RecordHook(RecordHook {
-            application,
-            forge,
-            url,
-        }))
-        .await?;
+        api.propose(Command::RecordHook(RecordHook { application, forge, url })).await?;
     }
     Ok(result.error.map(|error| error.why))
 }
@@ -163,24 +144,15 @@ fn known_repository<'a>(state: &'a State, wanted: &ConnectRepository) -> Option<
 fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
     let known = known_repository(state, wanted).filter(|known| known.url == wanted.url);
     let polls = state.supports(Feature::RepositoryWatches);
-    let mut watch = known.map_or_else(
-        || Watch {
-            polls,
-            ..Watch::default()
-        },
-        |known| known.watch.clone(),
-    );
+    let mut watch = known.map_or_else(|| Watch { polls, ..Watch::default() }, |known| known.watch.clone());
     watch.polls = wanted.polls.unwrap_or(watch.polls);
     watch.waits_for_checks = wanted.waits_for_checks.unwrap_or(watch.waits_for_checks);
     if watch.waits_for_checks && Forge::GitHub.api_of(&wanted.url).is_none() {
-        let reason =
-            "Checks are read with the forge's API, so connect the repository by its https address.";
+        let reason = "Checks are read with the forge's API, so connect the repository by its https address.";
         return Err(Failure::bad_request("repository_invalid", reason));
     }
     let needs_deployment = known.is_some_and(|known| {
-        known.branch != wanted.branch
-            || known.folder != wanted.folder
-            || known.last_error().is_some()
+        known.branch != wanted.branch || known.folder != wanted.folder || known.last_error().is_some()
     });
     if !watch.waits_for_checks || needs_deployment {
         watch.head = None;
@@ -189,12 +161,7 @@ fn watch_of(state: &State, wanted: &ConnectRepository) -> ApiResult<Watch> {
     Ok(watch)
 }
 
-async fn ask_forge(
-    api: &Api,
-    id: ApplicationId,
-    repository: &Repository,
-    action: ForgeAction,
-) -> ForgeResult {
+async fn ask_forge(api: &Api, id: ApplicationId, repository: &Repository, action: ForgeAction) -> ForgeResult {
     let repositories = Repositories::new(&api.proposer, &api.context, &api.one_offs);
     repositories.ask_forge(id, repository, action).await
 }
@@ -213,19 +180,14 @@ async fn remove_hook(api: &Api, id: ApplicationId, repository: &Repository) {
 /// Previews are private, unless the request says otherwise or this repository already has public ones.
 fn has_private_previews(state: &State, wanted: &ConnectRepository) -> bool {
     let known = known_repository(state, wanted);
-    let were_public = known.is_some_and(|known| {
-        known.url == wanted.url && known.has_previews && !known.has_private_previews
-    });
+    let were_public =
+        known.is_some_and(|known| known.url == wanted.url && known.has_previews && !known.has_private_previews);
     let is_public_by_default = were_public || !state.supports(Feature::Rules);
     !wanted.has_public_previews.unwrap_or(is_public_by_default)
 }
 
 /// The secrets of a request, completed by those stored for the same address; another host must not get them.
-fn secrets_of(
-    api: &Api,
-    before: Option<&Repository>,
-    wanted: &ConnectRepository,
-) -> ApiResult<Secrets> {
+fn secrets_of(api: &Api, before: Option<&Repository>, wanted: &ConnectRepository) -> ApiResult<Secrets> {
     let (known_keys, known_hook) = before
         .filter(|before| before.url == wanted.url)
         .and_then(|before| Secrets::open(&before.secrets, &api.context))
@@ -233,9 +195,7 @@ fn secrets_of(
         .unzip();
     let is_long = |secret: &Secret| secret.reveal().chars().count() >= HOOK_SECRET_MIN_CHARACTERS;
     let Some(hook) = wanted.hook_secret.clone().filter(is_long).or(known_hook) else {
-        let reason = format!(
-            "`hook_secret` must have at least {HOOK_SECRET_MIN_CHARACTERS} random characters."
-        );
+        let reason = format!("`hook_secret` must have at least {HOOK_SECRET_MIN_CHARACTERS} random characters.");
         return Err(Failure::bad_request("hook_secret_short", reason));
     };
     let keys = wanted.keys.clone().or(known_keys).unwrap_or_default();
@@ -244,12 +204,10 @@ fn secrets_of(
 
 /// Refuses addresses that git would take for an option, or for a program to run.
 fn check_url(url: &str) -> ApiResult<()> {
-    let is_address = ["https://", "http://", "ssh://"]
-        .iter()
-        .any(|scheme| url.starts_with(scheme));
-    let is_scp_style = url.split_once(':').is_some_and(|(host, path)| {
-        host.contains('@') && !host.starts_with('-') && !path.starts_with(':')
-    });
+    let is_address = ["https://", "http://", "ssh://"].iter().any(|scheme| url.starts_with(scheme));
+    let is_scp_style = url
+        .split_once(':')
+        .is_some_and(|(host, path)| host.contains('@') && !host.starts_with('-') && !path.starts_with(':'));
     let login = url.split_once("://").and_then(|(scheme, rest)| {
         let (login, _) = rest.split('/').next()?.rsplit_once('@')?;
         Some((scheme, login))
@@ -274,21 +232,12 @@ fn find(api: &Api, workspace: &WorkspaceStub, name: &ApplicationName) -> ApiResu
     let scope = |state: &State| state.deployment_scope(workspace, name);
     match api.read(scope) {
         Some(Scope::Application(id)) => Ok(id),
-        _ => Err(Failure::not_found(
-            "application_not_found",
-            "The application was deleted in the meantime.",
-        )),
+        _ => Err(Failure::not_found("application_not_found", "The application was deleted in the meantime.")),
     }
 }
 
 fn fetch_command(application: ApplicationId) -> Command {
-    Command::WantFetch(WantFetch {
-        application,
-        pull_request: BRANCH,
-        branch: None,
-        is_closed: false,
-        forge: None,
-    })
+    Command::WantFetch(WantFetch { application, pull_request: BRANCH, branch: None, is_closed: false, forge: None })
 }
 
 async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RepositoryView> {
@@ -297,11 +246,7 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RepositoryV
 
 fn show(api: &Api, application: ApplicationId) -> ApiResult<RepositoryView> {
     let hook = api.public_url(&HOOK.path_to(&application));
-    let view = api.read(|state| {
-        state
-            .repository(application)
-            .map(|known| known.view(state, application, hook))
-    });
+    let view = api.read(|state| state.repository(application).map(|known| known.view(state, application, hook)));
     Ok(view?)
 }
 
@@ -319,11 +264,7 @@ async fn disconnect(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<()> {
     if let Some(repository) = api.read(|state| state.repository(call.path).ok().cloned()) {
         remove_hook(&api, call.path, &repository).await;
     }
-    let command = Command::ConnectRepository(command::ConnectRepository {
-        workspace,
-        application,
-        repository: None,
-    });
+    let command = Command::ConnectRepository(command::ConnectRepository { workspace, application, repository: None });
     api.propose(call.key.once(command)).await?;
     Ok(())
 }

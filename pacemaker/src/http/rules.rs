@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::api::rules::{
-    CHANGE, CREATE_TICKET, EntryRequest, EntryTicket, RuleChange, RulesView, SET_WEIGHT, VIEW,
-    Weight,
+    CHANGE, CREATE_TICKET, EntryRequest, EntryTicket, RuleChange, RulesView, SET_WEIGHT, VIEW, Weight,
 };
 use common::api::{JobStarted, NoQuery};
 use common::id::ApplicationId;
@@ -53,34 +52,18 @@ async fn view(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<RulesView> 
     Ok(api.read(|state| state.rules_view(call.path))?)
 }
 
-async fn change(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, RuleChange>,
-) -> ApiResult<RulesView> {
+async fn change(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RuleChange>) -> ApiResult<RulesView> {
     let (application, mut change) = (call.path, call.body);
-    if let RuleChange::Password {
-        user,
-        password: Some(password),
-    } = &mut change
-    {
+    if let RuleChange::Password { user, password: Some(password) } = &mut change {
         if password.reveal().is_empty() {
-            return Err(Failure::bad_request(
-                "password_empty",
-                "The password is empty.",
-            ));
+            return Err(Failure::bad_request("password_empty", "The password is empty."));
         }
         *password = Secret::new(key(&api).signature(SignedFor::Password(user), password.reveal()));
     }
-    api.propose(call.key.once(Command::ChangeRule(ChangeRule {
-        application,
-        change,
-    })))
-    .await?;
+    api.propose(call.key.once(Command::ChangeRule(ChangeRule { application, change }))).await?;
     // The caller may begin a migration next.
-    let is_pending = !super::comparison::is_dry_run()
-        && timeout(ROUTER_TIMEOUT, wait_for_routers(&api, application))
-            .await
-            .is_err();
+    let is_pending =
+        !super::comparison::is_dry_run() && timeout(ROUTER_TIMEOUT, wait_for_routers(&api, application)).await.is_err();
     let view = api.read(|state| state.rules_view(application))?;
     Ok(RulesView { is_pending, ..view })
 }
@@ -97,47 +80,33 @@ async fn wait_for_routers(api: &Api, application: ApplicationId) {
     }
 }
 
-async fn set_weight(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, Weight>,
-) -> ApiResult<JobStarted> {
+async fn set_weight(api: Arc<Api>, call: Call<ApplicationId, NoQuery, Weight>) -> ApiResult<JobStarted> {
     let Weight { version, percent } = call.body;
     let target = VersionTarget::new(call.path, version);
     let command = Command::WeighVersion(WeighVersion { target, percent });
     job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }
 
-async fn issue_ticket(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, EntryRequest>,
-) -> ApiResult<EntryTicket> {
-    let holder = &call
-        .caller
-        .user()
-        .ok_or_else(|| call.caller.forbidden())?
-        .holder;
+async fn issue_ticket(api: Arc<Api>, call: Call<(), NoQuery, EntryRequest>) -> ApiResult<EntryTicket> {
+    let holder = &call.caller.user().ok_or_else(|| call.caller.forbidden())?.holder;
     let request = call.body;
     let found = api.read(|state| {
         let url = Url::parse(&request.origin).ok()?.join(TICKET_PATH).ok()?;
         // Any other port could be the TCP service of another application.
         let routers = state.router_ports(api.routers);
         let is_router = matches!(url.scheme(), "http" | "https")
-            && url
-                .port()
-                .is_none_or(|port| port == routers.http || Some(port) == routers.https);
-        let login = state.login_at(
-            request.application,
-            url.host_str().filter(|_| is_router)?,
-            holder,
-        )?;
+            && url.port().is_none_or(|port| port == routers.http || Some(port) == routers.https);
+        let login = state.login_at(request.application, url.host_str().filter(|_| is_router)?, holder)?;
         Some((url, login))
     });
-    let (mut url, login) = found.ok_or_else(|| Failure::new(
-        StatusCode::NOT_FOUND,
-        "not_found",
-        "You cannot open this application.",
-        "You have no role for it, or this is not one of its addresses. Ask an administrator for the role `viewer`.",
-    ))?;
+    let (mut url, login) = found.ok_or_else(|| {
+        Failure::new(
+            StatusCode::NOT_FOUND,
+            "not_found",
+            "You cannot open this application.",
+            "You have no role for it, or this is not one of its addresses. Ask an administrator for the role `viewer`.",
+        )
+    })?;
     // The creator of a token chooses its name, which must not pass for that of a user.
     let (user, length) = if holder.is_login {
         (holder.name.clone(), USER_SESSION)

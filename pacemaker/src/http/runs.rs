@@ -40,11 +40,7 @@ use crate::ssh::COMMANDS_PER_USER_MAX;
 const COMMAND_MAX_BYTES: usize = 512 * 1024;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        raw(&RUN, post(run)),
-        raw(&SESSION, post(session)),
-        typed(&START, start),
-    ]
+    vec![raw(&RUN, post(run)), raw(&SESSION, post(session)), typed(&START, start)]
 }
 
 async fn run(
@@ -79,9 +75,7 @@ async fn run(
     let node = record.node;
     let command = Command::StartRun(record);
     let key = random_key().unwrap_or_else(|| format!("run {}", assigned.id));
-    let outcome = api
-        .propose(command.with_key(key).with_author(caller.author()))
-        .await?;
+    let outcome = api.propose(command.with_key(key).with_author(caller.author())).await?;
     let job = job_started(&outcome, Vec::new())?.job;
     let heart_run = HeartRun {
         assigned,
@@ -108,44 +102,25 @@ async fn run(
     }
 }
 
-async fn session(
-    State(api): State<Arc<Api>>,
-    caller: Caller,
-    request: Request,
-) -> ApiResult<Response> {
+async fn session(State(api): State<Arc<Api>>, caller: Caller, request: Request) -> ApiResult<Response> {
     let (parts, body) = request.into_parts();
-    let token = parts
-        .headers
-        .get(AUTHORIZATION)
-        .and_then(|header| secret_of(header, false));
-    let (user, token) = caller
-        .user()
-        .zip(token)
-        .ok_or_else(|| Failure::unauthenticated("Use a token."))?;
+    let token = parts.headers.get(AUTHORIZATION).and_then(|header| secret_of(header, false));
+    let (user, token) = caller.user().zip(token).ok_or_else(|| Failure::unauthenticated("Use a token."))?;
     let failed = |reason| Failure::conflict("run_failed", "Could not run the command.", reason);
     let owner = user.holder.user.as_ref();
     let owner = owner.map_or_else(|| user.holder.name.clone(), ToString::to_string);
-    let permit = api.sessions.acquire(owner).ok_or_else(|| {
-        failed(format!(
-            "You run {COMMANDS_PER_USER_MAX} commands, which is the limit."
-        ))
-    })?;
+    let permit = api
+        .sessions
+        .acquire(owner)
+        .ok_or_else(|| failed(format!("You run {COMMANDS_PER_USER_MAX} commands, which is the limit.")))?;
     let mut chunks = body.into_data_stream();
     let (arguments, rest) = first_frame::<Vec<String>>(&mut chunks).await?;
     program_of(&arguments)?;
     let line: Vec<String> = arguments.iter().map(|word| quoted(word)).collect();
     // A body that breaks off stops the command, because no frame ends its input.
-    let chunks = chunks.scan((), |(), chunk| {
-        std::future::ready(chunk.ok().map(Vec::from))
-    });
-    let (user, input) = (
-        (&user.holder.rights, Secret::new(token)),
-        stream::iter([rest]).chain(chunks),
-    );
-    let task = api
-        .one_offs
-        .run_session(user, (line.join(" "), None), input)
-        .await;
+    let chunks = chunks.scan((), |(), chunk| std::future::ready(chunk.ok().map(Vec::from)));
+    let (user, input) = ((&user.holder.rights, Secret::new(token)), stream::iter([rest]).chain(chunks));
+    let task = api.one_offs.run_session(user, (line.join(" "), None), input).await;
     let frames = task.map_err(failed)?.into_frames().map(move |frame| {
         let _held = &permit;
         Ok::<_, std::io::Error>(frame)
@@ -153,10 +128,7 @@ async fn session(
     Ok(Body::from_stream(frames).into_response())
 }
 
-async fn start(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, StartRun>,
-) -> ApiResult<JobStarted> {
+async fn start(api: Arc<Api>, call: Call<ApplicationId, NoQuery, StartRun>) -> ApiResult<JobStarted> {
     let wanted = call.body;
     let program = program_of(&wanted.command)?;
     let (release, instance_type) = ((call.path, wanted.release), wanted.instance_type.as_ref());
@@ -187,9 +159,7 @@ fn run_record(
 /// The arguments after the task, if this is the command that `pm service` runs.
 fn client_arguments(command: &[String]) -> Option<&[String]> {
     match command {
-        [_, service, client, _, arguments @ ..] if service == "service" && client == "client" => {
-            Some(arguments)
-        }
+        [_, service, client, _, arguments @ ..] if service == "service" && client == "client" => Some(arguments),
         _ => None,
     }
 }
@@ -198,11 +168,7 @@ fn client_arguments(command: &[String]) -> Option<&[String]> {
 /// among the services that it has dropped.
 fn client_purpose(api: &Api, application: ApplicationId, arguments: &[String]) -> ClientPurpose {
     let has_name = arguments.first().is_some_and(|word| !word.starts_with('-'));
-    if has_name || has_images(api, application) {
-        ClientPurpose::User
-    } else {
-        ClientPurpose::UserWithoutName
-    }
+    if has_name || has_images(api, application) { ClientPurpose::User } else { ClientPurpose::UserWithoutName }
 }
 
 /// The server and its instance, if a request opens the shell of a database that runs from an image.
@@ -246,26 +212,19 @@ fn program_of(command: &[String]) -> ApiResult<String> {
     let is_valid = length <= COMMAND_MAX_BYTES && !command.iter().any(|word| word.contains('\0'));
     match command.first() {
         // Other arguments may be secrets, but these are a task and the name of a service.
-        Some(_)
-            if is_valid
-                && client_arguments(command).is_some_and(|arguments| arguments.len() <= 1) =>
-        {
+        Some(_) if is_valid && client_arguments(command).is_some_and(|arguments| arguments.len() <= 1) => {
             Ok(format!("pm {:.100}", command[1..].join(" ")))
         }
         Some(program) if !program.is_empty() && is_valid => Ok(program.clone()),
         Some(_) | None => Err(Failure::bad_request(
             "run_invalid",
-            format!(
-                "`command` must be a program and its arguments, at most {COMMAND_MAX_BYTES} bytes without NUL."
-            ),
+            format!("`command` must be a program and its arguments, at most {COMMAND_MAX_BYTES} bytes without NUL."),
         )),
     }
 }
 
 /// The command to run, and the bytes that arrived after it.
-pub(super) async fn first_frame<T: DeserializeOwned>(
-    chunks: &mut BodyDataStream,
-) -> ApiResult<(T, Vec<u8>)> {
+pub(super) async fn first_frame<T: DeserializeOwned>(chunks: &mut BodyDataStream) -> ApiResult<(T, Vec<u8>)> {
     let invalid = || {
         Failure::bad_request(
             "run_invalid",

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use common::api::NoQuery;
 use common::api::runtimes::{
-    INSTALL, INSTALL_HERE, InstallRequest, Installation, LIST, RuntimeView, ToolVersions, VERSIONS,
-    VERSIONS_HERE,
+    INSTALL, INSTALL_HERE, InstallRequest, Installation, LIST, RuntimeView, ToolVersions, VERSIONS, VERSIONS_HERE,
 };
 use common::id::NodeId;
 use common::node::Node;
@@ -26,11 +25,7 @@ use crate::http::nodes::missing;
 const NODE_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&LIST, list),
-        typed(&VERSIONS, versions),
-        typed(&INSTALL, install),
-    ]
+    vec![typed(&LIST, list), typed(&VERSIONS, versions), typed(&INSTALL, install)]
 }
 
 async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<RuntimeView>> {
@@ -38,34 +33,18 @@ async fn list(api: Arc<Api>, _: Call) -> ApiResult<Vec<RuntimeView>> {
 }
 
 async fn versions(api: Arc<Api>, call: Call<String>) -> ApiResult<ToolVersions> {
-    let tool = Tool::find(&call.path).ok_or_else(|| {
-        Failure::bad_request(
-            "tool_unknown",
-            format!("there is no tool `{:.40}`", call.path),
-        )
-    })?;
+    let tool = Tool::find(&call.path)
+        .ok_or_else(|| Failure::bad_request("tool_unknown", format!("there is no tool `{:.40}`", call.path)))?;
     let Some(node) = api.read(|state| state.toolchain_builder().cloned()) else {
-        return Ok(ToolVersions {
-            is_finished: true,
-            versions: Vec::new(),
-        });
+        return Ok(ToolVersions { is_finished: true, versions: Vec::new() });
     };
     let path = format!("{VERSIONS_HERE}/{}", tool.name);
     let request = api.nodes.request(&node, Method::GET, &path);
-    forward(
-        &node,
-        request.map_err(|reason| unreachable(&node, &reason))?,
-    )
-    .await
+    forward(&node, request.map_err(|reason| unreachable(&node, &reason))?).await
 }
 
-async fn install(
-    api: Arc<Api>,
-    call: Call<NodeId, NoQuery, InstallRequest>,
-) -> ApiResult<Installation> {
-    let node = api
-        .read(|state| state.node(call.path).cloned())
-        .ok_or_else(|| missing(call.path))?;
+async fn install(api: Arc<Api>, call: Call<NodeId, NoQuery, InstallRequest>) -> ApiResult<Installation> {
+    let node = api.read(|state| state.node(call.path).cloned()).ok_or_else(|| missing(call.path))?;
     for name in &call.body.names {
         Software::find(name).map_err(|reason| Failure::bad_request("software_unknown", reason))?;
     }
@@ -73,10 +52,8 @@ async fn install(
     let request = request.map_err(|reason| unreachable(&node, &reason))?;
     let installation: Installation = forward(&node, request.json(&call.body)).await?;
     if !installation.packages.is_empty() {
-        let record = Command::RecordInstallation(RecordInstallation {
-            node: node.id,
-            packages: installation.packages.clone(),
-        });
+        let record =
+            Command::RecordInstallation(RecordInstallation { node: node.id, packages: installation.packages.clone() });
         if let Err(error) = api.propose(call.key.without_key().once(record)).await {
             tracing::warn!(node = %node.id, ?error, "could not add an installation to the audit log");
         }
@@ -84,20 +61,13 @@ async fn install(
     Ok(installation)
 }
 
-async fn forward<T: DeserializeOwned>(
-    node: &Node,
-    request: reqwest::RequestBuilder,
-) -> ApiResult<T> {
+async fn forward<T: DeserializeOwned>(node: &Node, request: reqwest::RequestBuilder) -> ApiResult<T> {
     let request = request.timeout(NODE_TIMEOUT);
     let response = async { request.send().await?.error_for_status()?.json().await };
-    response
-        .await
-        .map_err(|error: reqwest::Error| match error.status() {
-            Some(StatusCode::NOT_FOUND) => {
-                unreachable(node, "its pm is too old for this: run `pm cluster upgrade`")
-            }
-            _ => unreachable(node, &host::error_chain(&error)),
-        })
+    response.await.map_err(|error: reqwest::Error| match error.status() {
+        Some(StatusCode::NOT_FOUND) => unreachable(node, "its pm is too old for this: run `pm cluster upgrade`"),
+        _ => unreachable(node, &host::error_chain(&error)),
+    })
 }
 
 fn unreachable(node: &Node, reason: &str) -> Failure {

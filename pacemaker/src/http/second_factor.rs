@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::account::{
-    Authenticator, CODE_REFUSED, CODE_REQUIRED, PASSWORD_REFUSED, SET_SECOND_FACTOR,
-    SecondFactorRequest,
+    Authenticator, CODE_REFUSED, CODE_REQUIRED, PASSWORD_REFUSED, SET_SECOND_FACTOR, SecondFactorRequest,
 };
 use common::digest::Digest;
 use common::secret::Secret;
@@ -27,7 +26,8 @@ const KEY: &str = "PM_SECOND_FACTOR";
 /// The shortest recovery code, whose 66 bits need no slow hash, and the most that a user has.
 const RECOVERY_DIGITS_MIN: usize = 20;
 const RECOVERY_CODES_MAX: usize = 20;
-const WRONG_CODE: &str = "The code is wrong. Enter the current one from your authenticator app, and check the clock of its device.";
+const WRONG_CODE: &str =
+    "The code is wrong. Enter the current one from your authenticator app, and check the clock of its device.";
 
 pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&SET_SECOND_FACTOR, set)]
@@ -52,11 +52,7 @@ async fn set(api: Arc<Api>, call: Call<(), NoQuery, SecondFactorRequest>) -> Api
 
 /// Seals a new key, if the code shows that the app has it.
 fn confirm(api: &Api, authenticator: &Authenticator) -> ApiResult<SecondFactor> {
-    let Authenticator {
-        key,
-        code,
-        recovery_codes,
-    } = authenticator;
+    let Authenticator { key, code, recovery_codes } = authenticator;
     let recovery: Option<Vec<Secret>> = recovery_codes.iter().map(recovery_digest).collect();
     let recovery = recovery.filter(|all| all.len() <= RECOVERY_CODES_MAX);
     let reason = "There can be 20 recovery codes, each with at least 20 digits.";
@@ -78,11 +74,7 @@ fn recovery_digest(code: &Secret) -> Option<Secret> {
 }
 
 /// Checks the code of a user whose password was right. Returns none if the user has no second factor.
-pub(super) fn check_code(
-    api: &Api,
-    account: &UserName,
-    code: Option<&Secret>,
-) -> ApiResult<Option<SecondFactor>> {
+pub(super) fn check_code(api: &Api, account: &UserName, code: Option<&Secret>) -> ApiResult<Option<SecondFactor>> {
     let factor = api.read(|state| {
         let known = state.users().persons.get(account)?;
         known.second_factor.clone()
@@ -99,26 +91,16 @@ pub(super) fn check_code(
     api.logins.guesses.take_code(account)?;
     if let Some(digest) = recovery_digest(code).filter(|digest| factor.recovery.contains(digest)) {
         api.logins.guesses.reset_codes(account);
-        return Ok(Some(SecondFactor {
-            recovery: vec![digest],
-            ..factor
-        }));
+        return Ok(Some(SecondFactor { recovery: vec![digest], ..factor }));
     }
     let key = api.context.sealer.open(KEY, &factor.key.0);
     let key = key.map_err(|error| Failure::internal("decrypting a second factor", &error))?;
     match TotpKey::parse(&key).and_then(|key| key.step_of(code.reveal(), wall_clock())) {
         Some(step) if step > factor.step => {
             api.logins.guesses.reset_codes(account);
-            Ok(Some(SecondFactor {
-                step,
-                recovery: Vec::new(),
-                ..factor
-            }))
+            Ok(Some(SecondFactor { step, recovery: Vec::new(), ..factor }))
         }
-        Some(_) => Err(refused(
-            CODE_REFUSED,
-            "This code was already used. Wait for the next one.",
-        )),
+        Some(_) => Err(refused(CODE_REFUSED, "This code was already used. Wait for the next one.")),
         None => {
             tracing::warn!(user = %account, "refused a login with the right password and a wrong code");
             Err(refused(CODE_REFUSED, WRONG_CODE))

@@ -8,9 +8,9 @@ use axum::extract::{Request, State as Extracted};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use common::api::services::{
-    ADD, ATTACH, AttachRequest, BACK_UP, DELETE_BACKUP, DETACH, DOWNLOAD, EXPORT, IMPORT, MOVE,
-    MoveRequest, OrderAccepted, Origin, PLAN, PlanRequest, REMOVE, REMOVE_WITHOUT_BACKUP, RESTORE,
-    ROTATE, RestoreRequest, SIZES, ServiceAdded, ServiceRequest, ServiceSize,
+    ADD, ATTACH, AttachRequest, BACK_UP, DELETE_BACKUP, DETACH, DOWNLOAD, EXPORT, IMPORT, MOVE, MoveRequest,
+    OrderAccepted, Origin, PLAN, PlanRequest, REMOVE, REMOVE_WITHOUT_BACKUP, RESTORE, ROTATE, RestoreRequest, SIZES,
+    ServiceAdded, ServiceRequest, ServiceSize,
 };
 use common::api::{JobStarted, NoQuery};
 use common::application::ServiceSpec;
@@ -20,8 +20,8 @@ use common::rights::UserRole;
 use futures_util::TryStreamExt as _;
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    AddService, AttachService, Command, CopyBackup, DeleteBackup, DeleteService, MoveFiles,
-    OrderBackup, Outcome, PlanBackups, RecordTransfer, RenewServices, RestoreData, StartEmpty,
+    AddService, AttachService, Command, CopyBackup, DeleteBackup, DeleteService, MoveFiles, OrderBackup, Outcome,
+    PlanBackups, RecordTransfer, RenewServices, RestoreData, StartEmpty,
 };
 use pacemaker_core::data::BackupTask;
 use pacemaker_core::records::services::ServiceReference;
@@ -61,10 +61,7 @@ async fn sizes(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<Servic
     Ok(services::sizes(call.path, &api.context).await)
 }
 
-async fn back_up(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName)>,
-) -> ApiResult<OrderAccepted> {
+async fn back_up(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<OrderAccepted> {
     request_backup(&api, call.key, call.path, BackupTask::Make).await
 }
 
@@ -75,37 +72,19 @@ async fn restore(
     if call.body.to.is_some() || call.body.clone {
         return restore_without_backup(&api, call).await;
     }
-    let RestoreRequest {
-        backup,
-        of,
-        copy,
-        empty,
-        ..
-    } = call.body;
+    let RestoreRequest { backup, of, copy, empty, .. } = call.body;
     let (application, service) = call.path;
     if empty {
-        let command = Command::StartEmpty(StartEmpty {
-            application,
-            service,
-        });
+        let command = Command::StartEmpty(StartEmpty { application, service });
         api.propose(call.key.once(command)).await?;
-        return Ok(OrderAccepted {
-            order: 0,
-            at: None,
-            job: None,
-        });
+        return Ok(OrderAccepted { order: 0, at: None, job: None });
     }
     if let Some(name) = copy {
         if of.is_some() {
             let reason = "A copy is made next to the service that has the backup: give `copy` or `of`, not both.";
             return Err(Failure::bad_request("service_invalid", reason));
         }
-        let command = Command::CopyBackup(CopyBackup {
-            application,
-            service: service.clone(),
-            backup,
-            name,
-        });
+        let command = Command::CopyBackup(CopyBackup { application, service: service.clone(), backup, name });
         api.propose(call.key.once(command)).await?;
         return Ok(last_order(&api, application, &service));
     }
@@ -115,12 +94,8 @@ async fn restore(
         api.catch_up().await;
         super::recovery::complete_archive(&api, application, &service).await?;
     }
-    let command = OrderBackup {
-        application,
-        service,
-        task: BackupTask::Restore(backup),
-        of: of.map(service_reference),
-    };
+    let command =
+        OrderBackup { application, service, task: BackupTask::Restore(backup), of: of.map(service_reference) };
     propose(&api, call.key, command).await
 }
 
@@ -134,36 +109,15 @@ async fn restore_without_backup(
         let reason = "Give only one of `backup`, `to`, `clone` and `empty`.";
         return Err(Failure::bad_request("service_invalid", reason));
     }
-    body.of
-        .iter()
-        .try_for_each(|origin| may_use(api, &call.caller, origin))?;
-    let target = ServiceReference {
-        application,
-        service,
-    };
-    let source = body.of.map_or_else(
-        || target.clone(),
-        |Origin {
-             application,
-             service,
-         }| ServiceReference {
-            application,
-            service,
-        },
-    );
+    body.of.iter().try_for_each(|origin| may_use(api, &call.caller, origin))?;
+    let target = ServiceReference { application, service };
+    let source = body
+        .of
+        .map_or_else(|| target.clone(), |Origin { application, service }| ServiceReference { application, service });
     super::recovery::complete_archive(api, source.application, &source.service).await?;
-    let command = Command::RestoreData(RestoreData {
-        target,
-        source,
-        to: body.to,
-        copy: body.copy,
-    });
+    let command = Command::RestoreData(RestoreData { target, source, to: body.to, copy: body.copy });
     let started = job_started(&api.propose(call.key.once(command)).await?, Vec::new())?;
-    Ok(OrderAccepted {
-        order: 0,
-        at: None,
-        job: Some(started.job),
-    })
+    Ok(OrderAccepted { order: 0, at: None, job: Some(started.job) })
 }
 
 /// Refuses another application's service if the caller has no rights on it, as if the application did not exist.
@@ -188,10 +142,7 @@ async fn download(
         stored.find(|backup| backup.number == number).cloned()
     });
     let backup = backup.ok_or_else(|| {
-        let reason = io::Error::new(
-            io::ErrorKind::NotFound,
-            format!("there is no backup {number}"),
-        );
+        let reason = io::Error::new(io::ErrorKind::NotFound, format!("there is no backup {number}"));
         copy_failed(&service, &reason)
     })?;
     let is_import = false;
@@ -201,16 +152,9 @@ async fn download(
     Ok(Body::from_stream(content).into_response())
 }
 
-async fn delete_backup(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName, u64)>,
-) -> ApiResult<()> {
+async fn delete_backup(api: Arc<Api>, call: Call<(ApplicationId, ServiceName, u64)>) -> ApiResult<()> {
     let (application, service, number) = call.path;
-    let command = Command::DeleteBackup(DeleteBackup {
-        application,
-        service,
-        number,
-    });
+    let command = Command::DeleteBackup(DeleteBackup { application, service, number });
     api.submit(call.key.once(command)).await
 }
 
@@ -240,8 +184,7 @@ async fn import(
     let transfer = Transfer::new(application, &service, &api.context);
     let transfer = transfer.map_err(|error| copy_failed(&service, &error))?;
     if transfer.copies() != ExportedData::All {
-        let reason =
-            format!("Only the client of `{service}` can import into it: use `pm service import`.");
+        let reason = format!("Only the client of `{service}` can import into it: use `pm service import`.");
         return Err(Failure::bad_request("service_invalid", reason));
     }
     let is_import = true;
@@ -259,11 +202,7 @@ pub(super) async fn record_access(
     (application, service): (ApplicationId, ServiceName),
     is_import: bool,
 ) -> ApiResult<()> {
-    let command = Command::RecordTransfer(RecordTransfer {
-        application,
-        service,
-        is_import,
-    });
+    let command = Command::RecordTransfer(RecordTransfer { application, service, is_import });
     propose_as(api, caller, command).await
 }
 
@@ -284,10 +223,7 @@ async fn propose(api: &Api, key: Key, command: OrderBackup) -> ApiResult<OrderAc
 }
 
 fn service_reference(origin: Origin) -> ServiceReference {
-    ServiceReference {
-        application: origin.application,
-        service: origin.service,
-    }
+    ServiceReference { application: origin.application, service: origin.service }
 }
 
 async fn move_to(
@@ -301,11 +237,7 @@ async fn move_to(
         api.read(|state| state.check_version(application, &service, call.body.node, &version))?;
     }
     super::keep::check_move(&api, application, call.body.node).await?;
-    let command = Command::MoveFiles(MoveFiles {
-        application,
-        service: service.clone(),
-        node: call.body.node,
-    });
+    let command = Command::MoveFiles(MoveFiles { application, service: service.clone(), node: call.body.node });
     api.propose(call.key.once(command)).await?;
     last_files_order(&api, application, &service)
 }
@@ -323,10 +255,7 @@ pub(super) fn last_files_order(
         Some(OrderAccepted {
             order,
             job: state.job_of_order(owner.id, name, Some(order)),
-            at: Some(Origin {
-                application: owner.id,
-                service: name.clone(),
-            }),
+            at: Some(Origin { application: owner.id, service: name.clone() }),
         })
     });
     accepted.ok_or_else(|| {
@@ -335,45 +264,27 @@ pub(super) fn last_files_order(
     })
 }
 
-async fn plan(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName), NoQuery, PlanRequest>,
-) -> ApiResult<()> {
+async fn plan(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery, PlanRequest>) -> ApiResult<()> {
     let (application, service) = call.path;
-    let command = Command::PlanBackups(PlanBackups {
-        application,
-        service,
-        plan: call.body.plan,
-    });
+    let command = Command::PlanBackups(PlanBackups { application, service, plan: call.body.plan });
     api.submit(call.key.once(command)).await
 }
 
 async fn rotate(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<JobStarted> {
     let (application, service) = call.path;
-    let command = Command::RenewServices(RenewServices {
-        application,
-        rotate: Some(service),
-    });
+    let command = Command::RenewServices(RenewServices { application, rotate: Some(service) });
     job_started(&api.propose(call.key.once(command)).await?, Vec::new())
 }
 
 async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResult<ServiceAdded> {
-    let ServiceRequest {
-        workspace,
-        application,
-        service,
-        plugin,
-        version,
-        extensions,
-    } = call.body;
+    let ServiceRequest { workspace, application, service, plugin, version, extensions } = call.body;
     api.read(|state| may_deploy(state, &call.caller, &workspace, &application))?;
     let plugin = api.read(|state| state.full_plugin_name(plugin));
     let is_postgres = server(plugin.as_str()).is_some_and(|kind| kind.shared == POSTGRES);
     if version.is_some_and(|major| !is_postgres || !POSTGRES_VERSIONS.contains(&major)) {
         let oldest = POSTGRES_VERSIONS.start();
-        let reason = format!(
-            "Only a managed PostgreSQL takes a version, which must be a major version from {oldest} on."
-        );
+        let reason =
+            format!("Only a managed PostgreSQL takes a version, which must be a major version from {oldest} on.");
         return Err(Failure::bad_request("service_invalid", reason));
     }
     let mut service = ServiceSpec::new(service, plugin);
@@ -382,11 +293,7 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, ServiceRequest>) -> ApiResul
     if let Some(reason) = obstacle {
         return Err(Failure::bad_request("service_invalid", reason));
     }
-    let mut command = AddService {
-        workspace,
-        application,
-        service,
-    };
+    let mut command = AddService { workspace, application, service };
     if !extensions.is_empty() {
         command.service = api.read(|state| command.extended(state, &extensions))?;
     }
@@ -428,38 +335,23 @@ async fn change_attached(
     attached: Option<(ServiceSpec, Option<ServiceReference>)>,
 ) -> ApiResult<JobStarted> {
     let (service, of) = attached.map_or((None, None), |(service, of)| (Some(service), of));
-    let command = Command::AttachService(AttachService {
-        application,
-        name,
-        service,
-        of,
-    });
+    let command = Command::AttachService(AttachService { application, name, service, of });
     job_started(&api.propose(key.once(command)).await?, Vec::new())
 }
 
 async fn remove(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {
     let (application, service) = call.path.clone();
-    let command = DeleteService {
-        application,
-        service,
-    };
-    let needs_backup = |state: &State| {
-        command.check(state).is_ok() && state.needs_final_backup(application, &command.service)
-    };
+    let command = DeleteService { application, service };
+    let needs_backup =
+        |state: &State| command.check(state).is_ok() && state.needs_final_backup(application, &command.service);
     if api.read(needs_backup) {
         final_backup(&api, &call.caller, call.path.clone()).await?;
     }
     remove_without_backup(api, call).await
 }
 
-async fn remove_without_backup(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName)>,
-) -> ApiResult<()> {
+async fn remove_without_backup(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {
     let (application, service) = call.path;
-    let command = Command::DeleteService(DeleteService {
-        application,
-        service,
-    });
+    let command = Command::DeleteService(DeleteService { application, service });
     api.submit(call.key.once(command)).await
 }

@@ -9,8 +9,8 @@ use axum::routing::post;
 use axum::{Extension, Json};
 use common::api::NoQuery;
 use common::api::sessions::{
-    ConsoleOpened, LOG_IN, LOG_OUT, LogInProof, LogInRequest, OPEN_CONSOLE,
-    PASSWORD_MAX_CHARACTERS, PASSWORD_MIN_CHARACTERS, SessionView, WHOAMI, WhoamiView,
+    ConsoleOpened, LOG_IN, LOG_OUT, LogInProof, LogInRequest, OPEN_CONSOLE, PASSWORD_MAX_CHARACTERS,
+    PASSWORD_MIN_CHARACTERS, SessionView, WHOAMI, WhoamiView,
 };
 use common::digest::Digest;
 use common::secret::Secret;
@@ -63,28 +63,20 @@ async fn log_in(api: Arc<Api>, call: Call<(), NoQuery, LogInRequest>) -> ApiResu
         None => Ok(()),
     };
     find_session(&api, &hash).ok_or_else(|| {
-        let ended =
-            || Failure::not_found("session_not_found", "The login was ended in the meantime.");
+        let ended = || Failure::not_found("session_not_found", "The login was ended in the meantime.");
         proposed.err().unwrap_or_else(ended)
     })
 }
 
 /// The command for a login, with its user as the author.
 pub(super) fn by_user(login: LogIn, command: impl FnOnce(LogIn) -> Command) -> Command {
-    let author = Author {
-        name: login.person.to_string(),
-        address: login.address,
-    };
+    let author = Author { name: login.person.to_string(), address: login.address };
     let key = random_key().unwrap_or_else(|| format!("login {}", login.hash.as_str()));
     command(login).with_key(key).with_author(Some(author))
 }
 
 /// Checks the proof of a login. Returns none if its session already exists.
-pub(super) async fn verify(
-    api: &Api,
-    request: LogInRequest,
-    address: Option<IpAddr>,
-) -> ApiResult<Option<LogIn>> {
+pub(super) async fn verify(api: &Api, request: LogInRequest, address: Option<IpAddr>) -> ApiResult<Option<LogIn>> {
     if !api.is_ready() {
         return Err(Failure::unavailable(
             "not_ready",
@@ -98,12 +90,7 @@ pub(super) async fn verify(
         return Ok(None);
     }
     let checked = match proof {
-        LogInProof::Password {
-            name,
-            password,
-            code,
-            new_password,
-        } => {
+        LogInProof::Password { name, password, code, new_password } => {
             new_password.as_ref().map_or(Ok(()), check_strength)?;
             let mut checked = with_password(api, name, &password, address).await?;
             checked.code = check_code(api, &checked.user, code.as_ref())?;
@@ -112,14 +99,8 @@ pub(super) async fn verify(
             }
             checked
         }
-        LogInProof::Invitation {
-            invitation,
-            new_password,
-        } => with_invitation(api, &invitation, &new_password).await?,
-        LogInProof::Provider {
-            id_token,
-            access_token,
-        } => {
+        LogInProof::Invitation { invitation, new_password } => with_invitation(api, &invitation, &new_password).await?,
+        LogInProof::Provider { id_token, access_token } => {
             // Each attempt makes this pacemaker ask the provider.
             api.logins.guesses.take_address(address)?;
             let checked = with_provider(api, &id_token, access_token.as_ref(), &hash).await?;
@@ -141,10 +122,7 @@ pub(super) async fn verify(
 fn find_session(api: &Api, hash: &Digest) -> Option<SessionView> {
     api.read(|state| {
         let session = state.users().sessions.get(hash.as_str())?;
-        Some(SessionView {
-            person: session.person.clone(),
-            expires: session.expires,
-        })
+        Some(SessionView { person: session.person.clone(), expires: session.expires })
     })
 }
 
@@ -160,11 +138,7 @@ pub(super) async fn check_password(
         let known = state.users().persons.get(user)?;
         known.password.clone()
     });
-    let is_valid = api
-        .logins
-        .passwords
-        .verify(password, stored_hash.as_ref())
-        .await;
+    let is_valid = api.logins.passwords.verify(password, stored_hash.as_ref()).await;
     if !is_valid.map_err(|error| Failure::internal("comparing a password", &error))? {
         return Ok(None);
     }
@@ -192,11 +166,7 @@ async fn with_password(
     })
 }
 
-async fn with_invitation(
-    api: &Api,
-    invitation: &Secret,
-    password: &Secret,
-) -> ApiResult<VerifiedLogin> {
+async fn with_invitation(api: &Api, invitation: &Secret, password: &Secret) -> ApiResult<VerifiedLogin> {
     check_strength(password)?;
     let hash = Digest::of(invitation.reveal().as_bytes());
     let user = api.read(|state| {
@@ -230,31 +200,18 @@ async fn with_provider(
 ) -> ApiResult<VerifiedLogin> {
     let provider = api.read(|state| state.users().provider.clone());
     let Some(provider) = provider else {
-        return Err(refused(
-            "This cluster has no login provider: log in with a password.",
-        ));
+        return Err(refused("This cluster has no login provider: log in with a password."));
     };
     let checked = openid::check(&provider, id_token, access_token, login).await;
     let (user, claims) = checked.map_err(|error| match error {
         LoginRefusal::Provider(error) => Failure::bad_gateway(
             "provider_failed",
             "The login provider failed.",
-            format!(
-                "Could not check the login with {}: {error}.",
-                provider.issuer
-            ),
+            format!("Could not check the login with {}: {error}.", provider.issuer),
         ),
-        LoginRefusal::Token(_) | LoginRefusal::Nameless => {
-            refused(format!("{error}; log in again"))
-        }
+        LoginRefusal::Token(_) | LoginRefusal::Nameless => refused(format!("{error}; log in again")),
     })?;
-    Ok(VerifiedLogin {
-        user,
-        proof: Proof::Provider(claims),
-        code: None,
-        password: None,
-        counts: PROVIDER_LOGIN_TTL,
-    })
+    Ok(VerifiedLogin { user, proof: Proof::Provider(claims), code: None, password: None, counts: PROVIDER_LOGIN_TTL })
 }
 
 async fn hash_password(api: &Api, password: &Secret) -> ApiResult<Secret> {
@@ -277,12 +234,7 @@ fn check_strength(password: &Secret) -> ApiResult<()> {
 }
 
 fn refused(reason: impl Into<String>) -> Failure {
-    Failure::new(
-        StatusCode::UNAUTHORIZED,
-        "login_refused",
-        "The login was refused.",
-        reason,
-    )
+    Failure::new(StatusCode::UNAUTHORIZED, "login_refused", "The login was refused.", reason)
 }
 
 async fn log_out(api: Arc<Api>, call: Call) -> ApiResult<()> {
@@ -306,9 +258,7 @@ async fn open_console(
     address: Option<Extension<ConnectInfo<SocketAddr>>>,
     headers: HeaderMap,
 ) -> ApiResult<Response> {
-    let token = headers
-        .get(AUTHORIZATION)
-        .filter(|_| caller.user().is_some());
+    let token = headers.get(AUTHORIZATION).filter(|_| caller.user().is_some());
     let token = token.ok_or_else(|| Failure::unauthenticated("Use a user's token."))?;
     let address = address.map(|Extension(ConnectInfo(address))| address);
     let path = address.and_then(|address| api.logins.tickets.issue(token, address));
@@ -324,10 +274,7 @@ async fn open_console(
 async fn whoami(api: Arc<Api>, call: Call) -> ApiResult<WhoamiView> {
     let Some(user) = call.caller.user() else {
         let node = call.caller.author().map(|author| author.name);
-        return Ok(WhoamiView {
-            name: node.unwrap_or_else(|| "a node".to_owned()),
-            ..WhoamiView::default()
-        });
+        return Ok(WhoamiView { name: node.unwrap_or_else(|| "a node".to_owned()), ..WhoamiView::default() });
     };
     let holder = &user.holder;
     Ok(WhoamiView {

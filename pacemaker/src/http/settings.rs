@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, LIST_MANIFEST, REVEAL, RevealRequest, RevealedVariable,
-    SettingFilter, SettingView, SettingsChanged,
+    CHANGE, ChangeSettings, LIST, LIST_MANIFEST, REVEAL, RevealRequest, RevealedVariable, SettingFilter, SettingView,
+    SettingsChanged,
 };
 use common::application::image::interpolation::names;
 use common::assignment::service_credentials;
@@ -31,18 +31,10 @@ use crate::http::error::{ApiResult, Failure};
 use crate::http::extract::Key;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&LIST, list),
-        typed(&LIST_MANIFEST, list_manifest),
-        typed(&CHANGE, change),
-        typed(&REVEAL, reveal),
-    ]
+    vec![typed(&LIST, list), typed(&LIST_MANIFEST, list_manifest), typed(&CHANGE, change), typed(&REVEAL, reveal)]
 }
 
-async fn list(
-    api: Arc<Api>,
-    call: Call<ApplicationId, SettingFilter>,
-) -> ApiResult<Vec<SettingView>> {
+async fn list(api: Arc<Api>, call: Call<ApplicationId, SettingFilter>) -> ApiResult<Vec<SettingView>> {
     let view = api.read(|state| {
         let application = state.applications().get(&call.path)?;
         let settings = match call.query.release {
@@ -74,50 +66,30 @@ async fn list(
 }
 
 async fn list_manifest(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResult<Vec<SettingView>> {
-    let views =
-        api.read(|state| Some(type_variables(state, state.applications().get(&call.path)?)));
+    let views = api.read(|state| Some(type_variables(state, state.applications().get(&call.path)?)));
     views.ok_or_else(|| unknown_scope(None, Some(call.path)))
 }
 
 /// Answers only after the audit log has the entry.
-async fn reveal(
-    api: Arc<Api>,
-    call: Call<ApplicationId, NoQuery, RevealRequest>,
-) -> ApiResult<RevealedVariable> {
-    let RevealRequest {
-        name,
-        instance_type,
-    } = call.body;
+async fn reveal(api: Arc<Api>, call: Call<ApplicationId, NoQuery, RevealRequest>) -> ApiResult<RevealedVariable> {
+    let RevealRequest { name, instance_type } = call.body;
     api.catch_up().await;
     let found = api.read(|state| {
         let application = state.applications().get(&call.path)?;
         application.variables_with(&name, instance_type.as_ref())
     });
-    let Some(SealedVariables {
-        instance_type,
-        mut env,
-        mut secrets,
-        mut services,
-    }) = found
-    else {
+    let Some(SealedVariables { instance_type, mut env, mut secrets, mut services }) = found else {
         let text = format!("There is no variable `{name}`; `pm env list` shows the names.");
         return Err(Failure::not_found("variable_not_found", text));
     };
-    let command = Command::RevealVariable(command::RevealVariable {
-        application: call.path,
-        name: name.clone(),
-    });
+    let command = Command::RevealVariable(command::RevealVariable { application: call.path, name: name.clone() });
     api.propose(call.key.without_key().once(command)).await?;
     let sealer = &api.context.sealer;
     let opened = sealer.open_all(&mut env, &secrets);
     let opened = opened.and_then(|()| sealer.open_services(&mut services, &mut env, &mut secrets));
     opened.map_err(|error| Failure::internal("opening a secret", &error))?;
     let value = Secret::new(env.remove(name.as_str()).unwrap_or_default());
-    Ok(RevealedVariable {
-        name,
-        instance_type,
-        value,
-    })
+    Ok(RevealedVariable { name, instance_type, value })
 }
 
 /// The variables of the current release that are not settings. Those of services count as secrets.
@@ -125,10 +97,7 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
     let services = state.service_variables(application, application.current_or_newest());
     let mut views = type_variables(state, application);
     let version = application.current_or_newest();
-    for name in version
-        .into_iter()
-        .flat_map(|one| one.workspace_secrets.keys())
-    {
+    for name in version.into_iter().flat_map(|one| one.workspace_secrets.keys()) {
         views.retain(|view| view.name != *name);
         views.push(SettingView {
             name: name.clone(),
@@ -153,13 +122,10 @@ fn inherited(state: &State, application: &Application) -> Vec<SettingView> {
 
 /// The variables that a new preview inherits from its original, which its deployment has no right to read.
 fn from_original(state: &State, preview: &Application) -> Vec<SettingView> {
-    let original = state
-        .preview_source(preview)
-        .filter(|_| preview.current_or_newest().is_none());
+    let original = state.preview_source(preview).filter(|_| preview.current_or_newest().is_none());
     let mut views = original.map_or_else(Vec::new, |original| inherited(state, original));
     views.retain(|view| {
-        [PLAN, RULES, GENERATION].contains(&view.name.as_str())
-            || view.source.as_deref() == Some("workspace")
+        [PLAN, RULES, GENERATION].contains(&view.name.as_str()) || view.source.as_deref() == Some("workspace")
     });
     views
 }
@@ -169,11 +135,7 @@ fn type_variables(state: &State, application: &Application) -> Vec<SettingView> 
     let workspace = state.home_workspace(application);
     let source = |name: &str| {
         let mut names = workspace.iter().flat_map(|one| one.variables.keys());
-        if names.any(|one| one.as_str() == name) {
-            "workspace"
-        } else {
-            "manifest"
-        }
+        if names.any(|one| one.as_str() == name) { "workspace" } else { "manifest" }
     };
     let version = application.current_or_newest();
     let types = version.into_iter().flat_map(|one| &one.spec.instance_types);
@@ -191,10 +153,7 @@ fn type_variables(state: &State, application: &Application) -> Vec<SettingView> 
     views.collect()
 }
 
-async fn change(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, ChangeSettings>,
-) -> ApiResult<SettingsChanged> {
+async fn change(api: Arc<Api>, call: Call<(), NoQuery, ChangeSettings>) -> ApiResult<SettingsChanged> {
     let request = call.body;
     let (workspace, name) = (&request.workspace, &request.application);
     api.read(|state| may_deploy(state, &call.caller, workspace, name))?;
@@ -206,16 +165,11 @@ async fn change(
     let mut changes: BTreeMap<_, command::SettingChanges> = BTreeMap::new();
     for change in request.changes {
         // The next value of a secret is a secret too, until the setting is unset.
-        let is_secret = change.is_secret
-            || secrets.contains(&(change.instance_type.clone(), change.name.clone()));
+        let is_secret = change.is_secret || secrets.contains(&(change.instance_type.clone(), change.name.clone()));
         let value = match &change.value {
             None => None,
             Some(value) if is_valid_value(value.reveal()) => Some(match is_secret {
-                true => Value::Secret(
-                    api.context
-                        .sealer
-                        .seal(change.name.as_str(), value.reveal()),
-                ),
+                true => Value::Secret(api.context.sealer.seal(change.name.as_str(), value.reveal())),
                 false => Value::Plain(value.reveal().to_owned()),
             }),
             Some(_) => return Err(invalid_value(&change.name)),
@@ -241,8 +195,7 @@ async fn change(
         let application = find(state, &request.workspace, &request.application)?;
         Some(state.overrides(application, application.current_or_newest(), &set))
     });
-    let unused =
-        api.read(|state| unused(find(state, &request.workspace, &request.application)?, &set));
+    let unused = api.read(|state| unused(find(state, &request.workspace, &request.application)?, &set));
     let (job, is_changed) = match outcome {
         Outcome::Done => (None, settings() != before),
         outcome => (Some(job_started(&outcome, Vec::new())?), true),
@@ -252,22 +205,14 @@ async fn change(
         is_changed,
         overrides: overrides.unwrap_or_default(),
         unused: unused.unwrap_or_default(),
-        read_by_build: if is_changed {
-            read_by_build
-        } else {
-            Vec::new()
-        },
+        read_by_build: if is_changed { read_by_build } else { Vec::new() },
     })
 }
 
 /// The names that neither a process nor the name of an image uses.
 fn unused(application: &Application, set: &[VariableName]) -> Option<Vec<VariableName>> {
     let version = application.current_or_newest()?;
-    let mut unused: Vec<_> = set
-        .iter()
-        .filter(|name| version.ignores_setting(name))
-        .cloned()
-        .collect();
+    let mut unused: Vec<_> = set.iter().filter(|name| version.ignores_setting(name)).cloned().collect();
     if !unused.is_empty() {
         let templates = image_templates(&version.manifest).into_values();
         let of_images: Vec<String> = templates.flat_map(|template| names(&template)).collect();
@@ -279,16 +224,11 @@ fn unused(application: &Application, set: &[VariableName]) -> Option<Vec<Variabl
 /// Proposes a change of settings. If they name another image, the release gets that too.
 async fn propose(api: &Api, key: Key, command: command::ChangeSettings) -> ApiResult<Outcome> {
     let define = api.read(|state| {
-        state.define_with_images(&command, &|name, Sealed(sealed)| {
-            api.context.sealer.open(name, sealed).ok()
-        })
+        state.define_with_images(&command, &|name, Sealed(sealed)| api.context.sealer.open(name, sealed).ok())
     })?;
     match define {
         Some(define) => super::definitions::propose(api, key, define).await,
-        None => {
-            api.propose(key.once(Command::ChangeSettings(command)))
-                .await
-        }
+        None => api.propose(key.once(Command::ChangeSettings(command))).await,
     }
 }
 
@@ -298,20 +238,16 @@ fn check_references(
     request: &ChangeSettings,
     secrets: &BTreeSet<(Option<InstanceTypeName>, VariableName)>,
 ) -> ApiResult<()> {
-    let current = find(state, &request.workspace, &request.application)
-        .and_then(Application::current_version);
+    let current = find(state, &request.workspace, &request.application).and_then(Application::current_version);
     let services = current.map(|version| {
         let provisioned = version.credentials.clone();
         provisioned.unwrap_or_else(|| service_credentials(&version.spec.services))
     });
-    let refuse =
-        |detail: String| Failure::unprocessable("invalid", "A reference is not valid.", detail);
+    let refuse = |detail: String| Failure::unprocessable("invalid", "A reference is not valid.", detail);
     for change in request.changes.iter().filter(|change| !change.is_secret) {
         let name = &change.name;
         let value = change.value.as_ref().map_or("", Secret::reveal);
-        if references::has_reference(value)
-            && secrets.contains(&(change.instance_type.clone(), name.clone()))
-        {
+        if references::has_reference(value) && secrets.contains(&(change.instance_type.clone(), name.clone())) {
             return Err(refuse(format!(
                 "`{name}` is a secret, and references in secrets are not resolved; remove it first with `pm env unset`."
             )));
@@ -327,24 +263,14 @@ fn check_references(
 
 /// The variables of a change that the current version's build probably read.
 fn read_by_build(state: &State, request: &ChangeSettings) -> Vec<VariableName> {
-    let current = find(state, &request.workspace, &request.application)
-        .and_then(Application::current_version);
-    let for_all = request
-        .changes
-        .iter()
-        .filter(|change| change.instance_type.is_none());
+    let current = find(state, &request.workspace, &request.application).and_then(Application::current_version);
+    let for_all = request.changes.iter().filter(|change| change.instance_type.is_none());
     let names = for_all.map(|change| change.name.clone());
-    names
-        .filter(|name| current.is_some_and(|version| version.spec.build_reads(name.as_str())))
-        .collect()
+    names.filter(|name| current.is_some_and(|version| version.spec.build_reads(name.as_str()))).collect()
 }
 
 /// Finds an application by its workspace and name.
-fn find<'a>(
-    state: &'a State,
-    workspace: &WorkspaceStub,
-    name: &ApplicationName,
-) -> Option<&'a Application> {
+fn find<'a>(state: &'a State, workspace: &WorkspaceStub, name: &ApplicationName) -> Option<&'a Application> {
     let Scope::Application(id) = state.deployment_scope(workspace, name)? else {
         return None;
     };
@@ -359,13 +285,9 @@ fn known_secrets(
 ) -> BTreeSet<(Option<InstanceTypeName>, VariableName)> {
     api.read(|state| {
         let application = find(state, workspace, name);
-        let settings = application
-            .into_iter()
-            .flat_map(|one| one.settings().iter());
+        let settings = application.into_iter().flat_map(|one| one.settings().iter());
         let secrets = settings.filter(|(_, _, value)| matches!(value, Value::Secret(_)));
-        secrets
-            .map(|(kind, name, _)| (kind.cloned(), name.clone()))
-            .collect()
+        secrets.map(|(kind, name, _)| (kind.cloned(), name.clone())).collect()
     })
 }
 
@@ -373,9 +295,7 @@ pub(super) fn invalid_value(name: &VariableName) -> Failure {
     Failure::unprocessable(
         "invalid",
         "A value is not allowed.",
-        format!(
-            "`{name}` has more than {VALUE_MAX_BYTES} bytes, or contains NUL, which no variable can have."
-        ),
+        format!("`{name}` has more than {VALUE_MAX_BYTES} bytes, or contains NUL, which no variable can have."),
     )
 }
 

@@ -63,9 +63,8 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewSshKey>) -> ApiResult<Ssh
     if !api.read(|state| may_manage(state, &call.caller, &account)) {
         return Err(call.caller.forbidden());
     }
-    let key = keys::read(&call.body.public_key).map_err(|reason| {
-        Failure::bad_request("key_invalid", format!("The key cannot be used: {reason}."))
-    })?;
+    let key = keys::read(&call.body.public_key)
+        .map_err(|reason| Failure::bad_request("key_invalid", format!("The key cannot be used: {reason}.")))?;
     let created = wall_clock();
     let token = keys::token(&api.context.sealer, &key.fingerprint, created);
     let command = Command::AddSshKey(AddSshKey {
@@ -77,19 +76,14 @@ async fn add(api: Arc<Api>, call: Call<(), NoQuery, NewSshKey>) -> ApiResult<Ssh
     });
     api.propose(call.key.without_key().once(command)).await?;
     let mut views = visible_keys(&api, &call.caller).into_iter();
-    views
-        .find(|view| view.fingerprint == key.fingerprint)
-        .ok_or_else(not_found)
+    views.find(|view| view.fingerprint == key.fingerprint).ok_or_else(not_found)
 }
 
 async fn remove(api: Arc<Api>, call: Call<TokenId>) -> ApiResult<()> {
     // It may have been added a moment ago, through another pacemaker.
     api.catch_up().await;
     let key = call.path;
-    if visible_keys(&api, &call.caller)
-        .iter()
-        .all(|view| view.id != key)
-    {
+    if visible_keys(&api, &call.caller).iter().all(|view| view.id != key) {
         return Err(not_found());
     }
     let command = Command::RemoveSshKey(RemoveSshKey { key });

@@ -15,43 +15,23 @@ use crate::http::error::{ApiResult, Failure};
 use crate::services;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&SET, set),
-        typed(&TAKE_OVER, take_over),
-        typed(&ACTIVITY, activity),
-    ]
+    vec![typed(&SET, set), typed(&TAKE_OVER, take_over), typed(&ACTIVITY, activity)]
 }
 
-async fn set(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName), NoQuery, StandbyRequest>,
-) -> ApiResult<()> {
+async fn set(api: Arc<Api>, call: Call<(ApplicationId, ServiceName), NoQuery, StandbyRequest>) -> ApiResult<()> {
     let (application, service) = call.path;
-    let command = Command::SetStandby(SetStandby {
-        application,
-        service,
-        is_wanted: call.body.wanted,
-    });
+    let command = Command::SetStandby(SetStandby { application, service, is_wanted: call.body.wanted });
     api.submit(call.key.once(command)).await
 }
 
-async fn take_over(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName)>,
-) -> ApiResult<OrderAccepted> {
+async fn take_over(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<OrderAccepted> {
     let (application, service) = call.path;
-    let command = Command::TakeOver(TakeOver {
-        application,
-        service: service.clone(),
-    });
+    let command = Command::TakeOver(TakeOver { application, service: service.clone() });
     api.propose(call.key.once(command)).await?;
     super::services::last_files_order(&api, application, &service)
 }
 
-async fn activity(
-    api: Arc<Api>,
-    call: Call<(ApplicationId, ServiceName)>,
-) -> ApiResult<DatabaseActivity> {
+async fn activity(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<DatabaseActivity> {
     let (application, service) = call.path;
     let activity = services::activity(application, &service, &api.context).await;
     activity.map_err(|error| {

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use common::api::statistics::{
-    APPLICATIONS, NODES, NodeStatistics, Point, Series, Statistics, StatisticsQuery,
-};
+use common::api::statistics::{APPLICATIONS, NODES, NodeStatistics, Point, Series, Statistics, StatisticsQuery};
 use common::node::Role;
 use common::rights::UserRole;
 use common::statistics::{PeriodMetrics, Subject, Window};
@@ -28,11 +26,8 @@ pub(crate) fn endpoints() -> Vec<Route> {
 
 async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResult<Statistics> {
     let by = call.query.by.unwrap_or_default();
-    let subjects = Subjects {
-        window: Window::of(&call.query, wall_clock()),
-        by: Some(by),
-        application: call.query.application,
-    };
+    let subjects =
+        Subjects { window: Window::of(&call.query, wall_clock()), by: Some(by), application: call.query.application };
     let can_view = |state: &State, subject: &Subject| {
         let scope = Scope::Application(subject.application);
         call.caller.has_role(state, UserRole::Viewer, scope)
@@ -57,10 +52,9 @@ async fn applications(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResu
         labeled.filter_map(|subject| name(state, subject)).collect()
     });
     let window = subjects.window;
-    let series = labeled.into_iter().map(|(subject, series)| Series {
-        points: points(answers.applications.get(&subject), &window),
-        ..series
-    });
+    let series = labeled
+        .into_iter()
+        .map(|(subject, series)| Series { points: points(answers.applications.get(&subject), &window), ..series });
     Ok(Statistics {
         from: Timestamp(window.from.saturating_mul(1000)),
         step: Span::seconds(window.step),
@@ -93,9 +87,7 @@ fn name(state: &State, subject: Subject) -> Option<(Subject, Series)> {
         instance_type: subject.instance_type.clone(),
         version: subject.version,
         instance: subject.instance,
-        node: subject
-            .instance
-            .and_then(|instance| state.log_node(instance)),
+        node: subject.instance.and_then(|instance| state.log_node(instance)),
         points: Vec::new(),
     };
     Some((subject, series))
@@ -111,11 +103,7 @@ fn points(amounts: Option<&BTreeMap<u64, PeriodMetrics>>, window: &Window) -> Ve
 }
 
 async fn nodes(api: Arc<Api>, call: Call<(), StatisticsQuery>) -> ApiResult<NodeStatistics> {
-    let subjects = Subjects {
-        window: Window::of(&call.query, wall_clock()),
-        by: None,
-        application: None,
-    };
+    let subjects = Subjects { window: Window::of(&call.query, wall_clock()), by: None, application: None };
     let nodes = api.read(State::nodes);
     let answers = api.statistics.query(subjects, nodes).await;
     Ok(NodeStatistics {

@@ -3,12 +3,11 @@
 use super::{definitions, documents, users};
 use crate::http::endpoint::Route;
 use crate::http::{
-    account, applications, backups, buckets, certificates, changes, clocks, cluster,
-    cluster_backups, crons, disks, dns, domains, git, hostnames, imports, isolation, jobs, join,
-    keep, log_drains, log_search, moves, network, nodes, notifications, offers, packages,
-    protection, recovery, registries, replicas, reports, repositories, routes, rules, runs,
-    runtimes, second_factor, services, sessions, settings, ssh_keys, standby, statistics, tokens,
-    upgrades, usage, user_tokens, why, workspaces,
+    account, applications, backups, buckets, certificates, changes, clocks, cluster, cluster_backups, crons, disks,
+    dns, domains, git, hostnames, imports, isolation, jobs, join, keep, log_drains, log_search, moves, network, nodes,
+    notifications, offers, packages, protection, recovery, registries, replicas, reports, repositories, routes, rules,
+    runs, runtimes, second_factor, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades,
+    usage, user_tokens, why, workspaces,
 };
 
 /// All endpoints.
@@ -69,10 +68,7 @@ pub(crate) fn endpoints() -> Vec<Route> {
         packages::endpoints,
         replicas::endpoints,
     ];
-    resources
-        .into_iter()
-        .flat_map(|endpoints| endpoints())
-        .collect()
+    resources.into_iter().flat_map(|endpoints| endpoints()).collect()
 }
 
 #[cfg(test)]

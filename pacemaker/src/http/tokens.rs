@@ -27,39 +27,26 @@ pub(crate) fn endpoints() -> Vec<Route> {
     vec![typed(&CREATE_JOIN_TOKEN, create)]
 }
 
-async fn create(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, CreateJoinToken>,
-) -> ApiResult<JoinTokenCreated> {
+async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateJoinToken>) -> ApiResult<JoinTokenCreated> {
     let (key, request) = (call.key, call.body);
     let authority = authority(&api)?;
     if request.roles.is_empty() || request.ttl.0 == 0 || request.ttl > JOIN_TOKEN_TTL_MAX {
         return Err(Failure::unprocessable(
             "invalid",
             "A value is not allowed.",
-            format!(
-                "A join token needs at least one role, and a ttl of at most {JOIN_TOKEN_TTL_MAX}."
-            ),
+            format!("A join token needs at least one role, and a ttl of at most {JOIN_TOKEN_TTL_MAX}."),
         ));
     }
     let secret = secret(authority, &key)?;
     let hash = token_hash(&secret);
     let expires = grant(&api, &hash, &request, key).await?;
-    let endpoints = pacemakers(&api)
-        .iter()
-        .filter_map(|api| Some(api.split_once("://")?.1.to_owned()))
-        .collect();
+    let endpoints = pacemakers(&api).iter().filter_map(|api| Some(api.split_once("://")?.1.to_owned())).collect();
     let token = JoinToken {
         endpoints,
-        fingerprint: authority
-            .fingerprint()
-            .map_err(|error| Failure::internal("reading the authority", &error))?,
+        fingerprint: authority.fingerprint().map_err(|error| Failure::internal("reading the authority", &error))?,
         secret,
     };
-    Ok(JoinTokenCreated {
-        token: token.to_string(),
-        expires,
-    })
+    Ok(JoinTokenCreated { token: token.to_string(), expires })
 }
 
 /// Makes the token valid, unless it already is: its secret is derived from the `Idempotency-Key`.
@@ -77,14 +64,8 @@ async fn grant(api: &Api, hash: &str, request: &CreateJoinToken, key: Key) -> Ap
         return Ok(expires);
     }
     // The first release only has the log's time.
-    let has_ttl = api
-        .read(State::protocol)
-        .supports(Feature::JoinTokenLifetime);
-    let start = if has_ttl {
-        wall_clock()
-    } else {
-        api.replica.now()
-    };
+    let has_ttl = api.read(State::protocol).supports(Feature::JoinTokenLifetime);
+    let start = if has_ttl { wall_clock() } else { api.replica.now() };
     let expires = start.after(request.ttl);
     let command = Command::CreateJoinToken(command::CreateJoinToken {
         hash: hash.to_owned(),
@@ -110,8 +91,7 @@ fn secret(authority: &Authority, key: &Key) -> ApiResult<String> {
         }
         None => {
             let mut random = [0; 32];
-            getrandom::fill(&mut random)
-                .map_err(|error| Failure::internal("making a secret", &error))?;
+            getrandom::fill(&mut random).map_err(|error| Failure::internal("making a secret", &error))?;
             seed.push_str(Digest::of(&random).as_str());
         }
     }

@@ -14,10 +14,7 @@ use crate::http::error::ApiResult;
 use crate::http::services::last_files_order;
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&UPGRADE, upgrade),
-        typed(&DELETE_OLD_DATA, delete_old_data),
-    ]
+    vec![typed(&UPGRADE, upgrade), typed(&DELETE_OLD_DATA, delete_old_data)]
 }
 
 async fn upgrade(
@@ -37,9 +34,6 @@ async fn upgrade(
 
 async fn delete_old_data(api: Arc<Api>, call: Call<(ApplicationId, ServiceName)>) -> ApiResult<()> {
     let (application, service) = call.path;
-    let command = Command::DeleteOldData(DeleteOldData {
-        application,
-        service,
-    });
+    let command = Command::DeleteOldData(DeleteOldData { application, service });
     api.submit(call.key.once(command)).await
 }

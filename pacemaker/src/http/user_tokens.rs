@@ -20,11 +20,7 @@ use crate::http::endpoint::{Call, Route, typed};
 use crate::http::error::{ApiResult, Failure};
 
 pub(crate) fn endpoints() -> Vec<Route> {
-    vec![
-        typed(&LIST, list),
-        typed(&CREATE, create),
-        typed(&REVOKE, revoke),
-    ]
+    vec![typed(&LIST, list), typed(&CREATE, create), typed(&REVOKE, revoke)]
 }
 
 async fn list(api: Arc<Api>, call: Call) -> ApiResult<Vec<TokenView>> {
@@ -73,11 +69,8 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
     let request = call.body;
     let scope = api.read(|state| {
         let scope = scope(state, request.workspace.as_ref(), request.application)?;
-        let is_visible =
-            scope == Scope::Cluster || call.caller.has_role(state, UserRole::Viewer, scope);
-        is_visible
-            .then_some(scope)
-            .ok_or_else(|| unknown_scope(request.workspace.as_ref(), request.application))
+        let is_visible = scope == Scope::Cluster || call.caller.has_role(state, UserRole::Viewer, scope);
+        is_visible.then_some(scope).ok_or_else(|| unknown_scope(request.workspace.as_ref(), request.application))
     })?;
     let owner = owner(&api, &call.caller, request.role, scope)?;
     let hash = request.hash;
@@ -98,9 +91,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateToken>) -> ApiResul
         owner,
     });
     match api.propose(call.key.without_key().once(command)).await {
-        Ok(_) => known().ok_or_else(|| {
-            Failure::not_found("token_not_found", "The token was revoked in the meantime.")
-        }),
+        Ok(_) => known().ok_or_else(|| Failure::not_found("token_not_found", "The token was revoked in the meantime.")),
         Err(failure) => known().ok_or(failure),
     }
 }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use common::api::NoQuery;
 use common::api::users::{
-    GROUPS, GroupView, INVITATION_TTL_MAX, INVITE, InviteUser, LIST, LoginKind, PROVIDER,
-    ProviderView, REMOVE, RemovalQuery, RoleView, SET_PROVIDER, SET_ROLE, SetRole, UserView,
-    default_claim,
+    GROUPS, GroupView, INVITATION_TTL_MAX, INVITE, InviteUser, LIST, LoginKind, PROVIDER, ProviderView, REMOVE,
+    RemovalQuery, RoleView, SET_PROVIDER, SET_ROLE, SetRole, UserView, default_claim,
 };
 use common::id::{ApplicationId, WorkspaceStub};
 use common::user::UserName;
@@ -44,9 +43,7 @@ fn view(state: &State, name: &UserName, user: &User) -> UserView {
     let sessions = state.users().sessions.values();
     let sessions = sessions.filter(|session| session.person == *name).count();
     let (tokens, _) = state.access_tokens();
-    let owned = tokens
-        .into_iter()
-        .filter(|token| token.owner.as_ref() == Some(name));
+    let owned = tokens.into_iter().filter(|token| token.owner.as_ref() == Some(name));
     UserView {
         name: name.clone(),
         roles: roles(state, &state.grants_of(user)),
@@ -92,10 +89,7 @@ pub(crate) fn scope(
     let scope = match (workspace, application) {
         (None, None) => Some(Scope::Cluster),
         (Some(stub), None) => state.workspace_scope(stub),
-        (None, Some(id)) => state
-            .applications()
-            .contains_key(&id)
-            .then_some(Scope::Application(id)),
+        (None, Some(id)) => state.applications().contains_key(&id).then_some(Scope::Application(id)),
         (Some(_), Some(_)) => {
             return Err(invalid(
                 "Give either a workspace or an application: each application belongs to a workspace anyway.",
@@ -106,10 +100,7 @@ pub(crate) fn scope(
 }
 
 /// The place does not exist, or the caller may not know of it.
-pub(crate) fn unknown_scope(
-    workspace: Option<&WorkspaceStub>,
-    application: Option<ApplicationId>,
-) -> Failure {
+pub(crate) fn unknown_scope(workspace: Option<&WorkspaceStub>, application: Option<ApplicationId>) -> Failure {
     if let Some(stub) = workspace {
         let text = format!("There is no workspace `{stub}`; `pm workspace list` lists all.");
         return Failure::not_found("workspace_not_found", text);
@@ -138,27 +129,19 @@ async fn invite(api: Arc<Api>, call: Call<(), NoQuery, InviteUser>) -> ApiResult
         None => None,
     };
     let user = request.name.clone();
-    let command = Command::InviteUser(command::InviteUser {
-        person: request.name,
-        hash: request.hash,
-        ttl: request.ttl,
-        grant,
-    });
+    let command =
+        Command::InviteUser(command::InviteUser { person: request.name, hash: request.hash, ttl: request.ttl, grant });
     api.propose(call.key.once(command)).await?;
     let known = api.read(|state| {
         let known = state.users().persons.get(&user)?;
         Some(view(state, &user, known))
     });
-    known.ok_or_else(|| {
-        Failure::not_found("person_not_found", "The user was removed in the meantime.")
-    })
+    known.ok_or_else(|| Failure::not_found("person_not_found", "The user was removed in the meantime."))
 }
 
 async fn remove(api: Arc<Api>, call: Call<UserName, RemovalQuery>) -> ApiResult<()> {
-    let command = Command::RemoveUser(RemoveUser {
-        person: call.path,
-        keeps_tokens: call.query.keep_tokens.unwrap_or_default(),
-    });
+    let command =
+        Command::RemoveUser(RemoveUser { person: call.path, keeps_tokens: call.query.keep_tokens.unwrap_or_default() });
     api.submit(call.key.once(command)).await
 }
 
@@ -172,21 +155,15 @@ async fn set_role(api: Arc<Api>, call: Call<(), NoQuery, SetRole>) -> ApiResult<
         }
     };
     let scope = api.read(|state| scope(state, request.workspace.as_ref(), request.application))?;
-    let command = Command::SetRole(command::SetRole {
-        of,
-        role: request.role,
-        scope,
-    });
+    let command = Command::SetRole(command::SetRole { of, role: request.role, scope });
     api.submit(call.key.once(command)).await
 }
 
 async fn groups(api: Arc<Api>, _: Call) -> ApiResult<Vec<GroupView>> {
     Ok(api.read(|state| {
         let groups = state.users().groups.iter();
-        let view = |(name, grants): (&String, &Vec<Grant>)| GroupView {
-            name: name.clone(),
-            roles: roles(state, grants),
-        };
+        let view =
+            |(name, grants): (&String, &Vec<Grant>)| GroupView { name: name.clone(), roles: roles(state, grants) };
         groups.map(view).collect()
     }))
 }
@@ -217,12 +194,7 @@ async fn set_provider(api: Arc<Api>, call: Call<(), NoQuery, ProviderView>) -> A
 async fn provider(api: Arc<Api>, _: Call) -> ApiResult<ProviderView> {
     let provider = api.read(|state| state.users().provider.clone());
     Ok(provider.map_or_else(
-        || ProviderView {
-            issuer: None,
-            client: String::new(),
-            groups_claim: default_claim(),
-            trusts_addresses: false,
-        },
+        || ProviderView { issuer: None, client: String::new(), groups_claim: default_claim(), trusts_addresses: false },
         |provider| ProviderView {
             issuer: Some(provider.issuer),
             client: provider.client,

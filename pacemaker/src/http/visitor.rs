@@ -22,19 +22,10 @@ use crate::http::endpoint::Call;
 use crate::http::error::{ApiResult, Failure};
 
 /// The headers in which routers describe a visitor's request.
-const FORWARDED: [&str; 4] = [
-    "x-forwarded-for",
-    "x-forwarded-host",
-    "x-forwarded-port",
-    "x-forwarded-proto",
-];
+const FORWARDED: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto"];
 
 /// Gives the request the visitor's address, or removes forged headers.
-pub(crate) async fn middleware(
-    State(api): State<Arc<Api>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+pub(crate) async fn middleware(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
     let header = request.headers_mut().remove(VISITOR);
     let has_shown = header.is_some();
     let visitor = header.and_then(|header| verified_ip(&header, &key(&api)));
@@ -68,10 +59,7 @@ pub(crate) async fn proxy_key(api: Arc<Api>, call: Call) -> ApiResult<ApiProxyKe
     match call.caller {
         Caller::Node(_) | Caller::AnyNode => Ok(ApiProxyKey { key: key(&api) }),
         // With the key, an administrator could claim any address.
-        Caller::User(_) | Caller::Nobody => Err(Failure::bad_request(
-            "node_needed",
-            "Only nodes can get this key.",
-        )),
+        Caller::User(_) | Caller::Nobody => Err(Failure::bad_request("node_needed", "Only nodes can get this key.")),
     }
 }
 
@@ -102,11 +90,7 @@ mod tests {
             ("somebody key", None),
         ] {
             let verified = verified_ip(&HeaderValue::from_static(header), &key);
-            assert_eq!(
-                verified,
-                visitor.map(|one| one.parse().unwrap()),
-                "{header}"
-            );
+            assert_eq!(verified, visitor.map(|one| one.parse().unwrap()), "{header}");
         }
     }
 }

@@ -28,23 +28,14 @@ pub(crate) fn endpoints() -> Vec<Route> {
 async fn explain(api: Arc<Api>, call: Call<(), ReasonQuery>) -> ApiResult<Explanation> {
     let is_visible = api.read(|state| {
         let scope = scope_of(state, call.query)?;
-        ApiResult::Ok(
-            scope.is_some_and(|scope| call.caller.has_role(state, UserRole::Viewer, scope)),
-        )
+        ApiResult::Ok(scope.is_some_and(|scope| call.caller.has_role(state, UserRole::Viewer, scope)))
     })?;
     if !is_visible {
         return Err(not_found());
     }
-    let reports = api
-        .leader
-        .node_reports()
-        .await
-        .map_err(|error| Failure::unavailable("no_leader", format!("{error}.")))?;
-    let ReasonQuery {
-        application,
-        instance,
-        job,
-    } = call.query;
+    let reports =
+        api.leader.node_reports().await.map_err(|error| Failure::unavailable("no_leader", format!("{error}.")))?;
+    let ReasonQuery { application, instance, job } = call.query;
     let explanation = api.read(|state| {
         let for_application = application.and_then(|id| state.explain_application(id, &reports));
         let for_instance = instance.and_then(|id| state.explain_instance(id, &reports));
@@ -92,11 +83,7 @@ async fn database_findings(api: &Api, id: ApplicationId) -> Vec<String> {
 
 /// The place that the subject belongs to; none if the subject does not exist.
 fn scope_of(state: &State, query: ReasonQuery) -> ApiResult<Option<Scope>> {
-    let ReasonQuery {
-        application,
-        instance,
-        job,
-    } = query;
+    let ReasonQuery { application, instance, job } = query;
     match (application, instance, job) {
         (Some(id), None, None) => {
             let exists = state.applications().contains_key(&id);
@@ -104,10 +91,7 @@ fn scope_of(state: &State, query: ReasonQuery) -> ApiResult<Option<Scope>> {
         }
         (None, Some(id), None) => Ok(state.instance_scope(id)),
         (None, None, Some(id)) => Ok(state.job_scope(id)),
-        _ => Err(Failure::bad_request(
-            "query_invalid",
-            "Give exactly one of `application`, `instance` and `job`.",
-        )),
+        _ => Err(Failure::bad_request("query_invalid", "Give exactly one of `application`, `instance` and `job`.")),
     }
 }
 

@@ -2,18 +2,14 @@
 
 use std::sync::Arc;
 
-use common::api::workspaces::{
-    CHANGE, CREATE, DELETE, LIMIT, LIST, QUOTA, QuotaView, WorkspaceChange,
-};
+use common::api::workspaces::{CHANGE, CREATE, DELETE, LIMIT, LIST, QUOTA, QuotaView, WorkspaceChange};
 use common::api::{CreateWorkspace, NoQuery};
 use common::id::WorkspaceStub;
 use common::rights::UserRole;
 use common::secret::Secret;
 use common::workspace::{Workspace, WorkspaceLimits};
 use pacemaker_core::State;
-use pacemaker_core::command::{
-    self, ChangeWorkspace, Command, DeleteWorkspace, LimitWorkspace, Outcome,
-};
+use pacemaker_core::command::{self, ChangeWorkspace, Command, DeleteWorkspace, LimitWorkspace, Outcome};
 use pacemaker_core::records::users::Scope;
 
 use crate::http::Api;
@@ -43,8 +39,7 @@ pub(crate) fn visible(state: &State, caller: &Caller) -> Vec<Workspace> {
     workspaces.retain(|workspace| {
         let mut applications = state.applications().values();
         can_view(Scope::Workspace(workspace.id))
-            || applications
-                .any(|one| one.workspace == workspace.id && can_view(Scope::Application(one.id)))
+            || applications.any(|one| one.workspace == workspace.id && can_view(Scope::Application(one.id)))
     });
     workspaces
 }
@@ -58,12 +53,7 @@ async fn create(api: Arc<Api>, call: Call<(), NoQuery, CreateWorkspace>) -> ApiR
     let mut workspaces = api.read(State::workspaces).into_iter();
     workspaces
         .find(|workspace| workspace.id == id)
-        .ok_or_else(|| {
-            Failure::not_found(
-                "workspace_not_found",
-                "The workspace was removed in the meantime.",
-            )
-        })
+        .ok_or_else(|| Failure::not_found("workspace_not_found", "The workspace was removed in the meantime."))
 }
 
 async fn remove(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<()> {
@@ -77,31 +67,19 @@ async fn quota(api: Arc<Api>, call: Call<WorkspaceStub>) -> ApiResult<QuotaView>
     let view = api.read(|state| {
         let mut workspaces = state.workspaces().into_iter();
         let workspace = workspaces.find(|workspace| workspace.stub == stub)?;
-        Some(QuotaView {
-            limits: workspace.limits,
-            used: state.used_in(&stub)?,
-        })
+        Some(QuotaView { limits: workspace.limits, used: state.used_in(&stub)? })
     });
     let missing = || format!("There is no workspace `{stub}`; `pm workspace list` lists all.");
     view.ok_or_else(|| Failure::not_found("workspace_not_found", missing()))
 }
 
-async fn limit(
-    api: Arc<Api>,
-    call: Call<WorkspaceStub, NoQuery, WorkspaceLimits>,
-) -> ApiResult<()> {
+async fn limit(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, WorkspaceLimits>) -> ApiResult<()> {
     check_administrator(&api, &call.caller)?;
-    let command = Command::LimitWorkspace(LimitWorkspace {
-        workspace: call.path,
-        limits: call.body,
-    });
+    let command = Command::LimitWorkspace(LimitWorkspace { workspace: call.path, limits: call.body });
     api.submit(call.key.once(command)).await
 }
 
-async fn change(
-    api: Arc<Api>,
-    call: Call<WorkspaceStub, NoQuery, WorkspaceChange>,
-) -> ApiResult<()> {
+async fn change(api: Arc<Api>, call: Call<WorkspaceStub, NoQuery, WorkspaceChange>) -> ApiResult<()> {
     if call.body.policy.is_some() {
         check_administrator(&api, &call.caller)?;
     }
@@ -111,10 +89,7 @@ async fn change(
             *value = Secret::new(super::definitions::seal(&api, name, value)?.0);
         }
     }
-    let command = Command::ChangeWorkspace(ChangeWorkspace {
-        workspace: call.path,
-        change,
-    });
+    let command = Command::ChangeWorkspace(ChangeWorkspace { workspace: call.path, change });
     api.submit(call.key.once(command)).await
 }
 
@@ -125,9 +100,7 @@ fn check_administrator(api: &Api, caller: &Caller) -> ApiResult<()> {
     };
     api.read(|state| {
         let is_allowed = state.allows(&user.holder.rights, UserRole::Admin, Scope::Cluster);
-        is_allowed
-            .then_some(())
-            .ok_or_else(|| user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)))
+        is_allowed.then_some(()).ok_or_else(|| user.missing_role(state, UserRole::Admin, Some(Scope::Cluster)))
     })
 }
 

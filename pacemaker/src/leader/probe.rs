@@ -27,21 +27,12 @@ pub(super) struct Prober {
 
 impl Prober {
     pub(super) fn new(connections: Connections) -> Self {
-        Self {
-            connections,
-            running: JoinSet::new(),
-            in_flight: BTreeSet::new(),
-        }
+        Self { connections, running: JoinSet::new(), in_flight: BTreeSet::new() }
     }
 
     /// Probes the nodes that have been silent for two thirds of the TTL. Returns true if that is at least half of
     /// them.
-    pub(super) fn probe_silent(
-        &mut self,
-        replica: &Replica,
-        node_reports: &NodeReports,
-        now: Timestamp,
-    ) -> bool {
+    pub(super) fn probe_silent(&mut self, replica: &Replica, node_reports: &NodeReports, now: Timestamp) -> bool {
         let ttl = replica.read(State::settings).node_ttl;
         if now.since(node_reports.elected) < probe_after(ttl) {
             return false;
@@ -49,10 +40,7 @@ impl Prober {
         let mut nodes = replica.read(State::nodes);
         nodes.retain(reports);
         let mut silent = 0;
-        for node in nodes
-            .iter()
-            .filter(|node| now.since(last_contact(node_reports, node)) >= probe_after(ttl))
-        {
+        for node in nodes.iter().filter(|node| now.since(last_contact(node_reports, node)) >= probe_after(ttl)) {
             silent += 1;
             if self.in_flight.len() < CONCURRENCY && self.in_flight.insert(node.id) {
                 self.probe(node, ttl);

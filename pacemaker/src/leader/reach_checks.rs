@@ -27,11 +27,7 @@ pub(super) struct ReachChecker {
 
 impl ReachChecker {
     pub(super) fn new(connections: Connections) -> Self {
-        Self {
-            connections,
-            running: JoinSet::new(),
-            in_flight: BTreeSet::new(),
-        }
+        Self { connections, running: JoinSet::new(), in_flight: BTreeSet::new() }
     }
 
     /// Starts asking the routers that may know something relevant.
@@ -64,11 +60,7 @@ impl ReachChecker {
     }
 
     fn spawn_check(&mut self, router: NodeId, api: &str, instances: BTreeSet<InstanceId>) {
-        let url = format!(
-            "{}{}",
-            api.trim_end_matches('/'),
-            instances::ROUTER_PROBES.path
-        );
+        let url = format!("{}{}", api.trim_end_matches('/'), instances::ROUTER_PROBES.path);
         let client = self.connections.to(router);
         self.running.spawn(async move {
             let sending = async {
@@ -77,11 +69,7 @@ impl ReachChecker {
                 answer.status().is_success().then_some(())
             };
             let is_answered = sending.await.is_some();
-            tracing::debug!(
-                router = router.0,
-                is_answered,
-                "asked a router to check instances"
-            );
+            tracing::debug!(router = router.0, is_answered, "asked a router to check instances");
             router
         });
     }
@@ -93,7 +81,5 @@ impl ReachChecker {
 }
 
 fn apis<'a>(state: &State, routers: impl Iterator<Item = &'a NodeId>) -> BTreeMap<NodeId, String> {
-    routers
-        .filter_map(|router| Some((*router, state.node(*router)?.description.api.clone())))
-        .collect()
+    routers.filter_map(|router| Some((*router, state.node(*router)?.description.api.clone()))).collect()
 }

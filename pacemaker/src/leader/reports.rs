@@ -82,12 +82,7 @@ impl Part for HeartReport {
     }
 
     fn normalized(&self) -> Self {
-        Self {
-            sequence: 0,
-            load: Load::default(),
-            log_drains: BTreeMap::new(),
-            ..self.clone()
-        }
+        Self { sequence: 0, load: Load::default(), log_drains: BTreeMap::new(), ..self.clone() }
     }
 }
 
@@ -101,10 +96,7 @@ impl Part for RouterReport {
     }
 
     fn normalized(&self) -> Self {
-        Self {
-            sequence: 0,
-            ..self.clone()
-        }
+        Self { sequence: 0, ..self.clone() }
     }
 }
 
@@ -170,12 +162,8 @@ mod tests {
     #[test]
     fn reelected_leader_does_not_plan_with_reports_of_its_earlier_term() {
         let mut reports = LatestReports::default();
-        let report = Report {
-            cluster: String::new(),
-            node: NodeId(1),
-            heart: Some(HeartReport::default()),
-            router: None,
-        };
+        let report =
+            Report { cluster: String::new(), node: NodeId(1), heart: Some(HeartReport::default()), router: None };
         reports.record(report.clone(), Timestamp(1_000));
 
         reports.begin_term(Timestamp(9_000));

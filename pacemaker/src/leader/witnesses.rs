@@ -43,10 +43,7 @@ pub(super) struct Witnesses {
 
 impl Witnesses {
     pub(super) fn new(proposer: Proposer) -> Self {
-        Self {
-            proposer,
-            running: JoinSet::new(),
-        }
+        Self { proposer, running: JoinSet::new() }
     }
 
     /// Asks every follower, unless the last questions are still in progress.
@@ -55,17 +52,10 @@ impl Witnesses {
             return;
         }
         let group = self.proposer.group();
-        for member in group
-            .members
-            .iter()
-            .filter(|member| member.number != group.own)
-        {
+        for member in group.members.iter().filter(|member| member.number != group.own) {
             let (proposer, number) = (self.proposer.clone(), member.number);
             self.running.spawn(async move {
-                match proposer
-                    .call(number, &Request::Heard, Instant::now() + TIMEOUT)
-                    .await
-                {
+                match proposer.call(number, &Request::Heard, Instant::now() + TIMEOUT).await {
                     Ok(PeerResponse::Heard(ages)) => ages,
                     // It is down, or its program does not know the question.
                     Ok(_) | Err(_) => BTreeMap::new(),

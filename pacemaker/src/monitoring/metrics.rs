@@ -14,15 +14,7 @@ use prometheus_client::registry::{Registry, Unit};
 /// The prefix of all names.
 pub(crate) const PREFIX: &str = "pm_pacemaker";
 /// The results of an attempt or a slot.
-const CRON_OUTCOMES: [&str; 7] = [
-    "succeeded",
-    "failed",
-    "timed_out",
-    "lost",
-    "replaced",
-    "skipped",
-    "missed",
-];
+const CRON_OUTCOMES: [&str; 7] = ["succeeded", "failed", "timed_out", "lost", "replaced", "skipped", "missed"];
 
 /// The metrics; clones share their values.
 #[derive(Clone, Debug)]
@@ -131,11 +123,7 @@ impl Metrics {
     fn register(&self) -> Registry {
         let mut registry = Registry::with_prefix(PREFIX);
         self.log.register(&mut registry);
-        registry.register(
-            "requests",
-            "Requests by route and status",
-            self.requests.clone(),
-        );
+        registry.register("requests", "Requests by route and status", self.requests.clone());
         registry.register_with_unit(
             "packages_received",
             "Package bytes received",
@@ -155,11 +143,7 @@ impl Metrics {
         );
         registry.register("ticks", "Passes of the leader's loop", self.ticks.clone());
         registry.register("actions", "Actions proposed", self.actions.clone());
-        registry.register(
-            "raft_applied_index",
-            "The last log index applied",
-            self.applied.clone(),
-        );
+        registry.register("raft_applied_index", "The last log index applied", self.applied.clone());
         registry.register("raft_term", "The Raft term", self.term.clone());
         registry.register("raft_is_leader", "1 on the leader", self.is_leader.clone());
         registry.register("outdated", "Updates that are due", self.outdated.clone());
@@ -194,11 +178,7 @@ impl Metrics {
             "Current requests of crons at this pacemaker",
             self.crons_in_flight.clone(),
         );
-        registry.register(
-            "crons_failing",
-            "Crons whose last three runs or more failed",
-            self.crons_failing.clone(),
-        );
+        registry.register("crons_failing", "Crons whose last three runs or more failed", self.crons_failing.clone());
     }
 
     /// This process's metrics, without the closing `# EOF`.

@@ -40,11 +40,7 @@ pub(crate) fn scraper(
 ) -> Arc<dyn Fn(Names) -> String + Send + Sync> {
     let cluster = |names| {
         let (proposer, replica) = (proposer.clone(), Arc::clone(replica));
-        let cluster = Cluster {
-            proposer,
-            replica,
-            names,
-        };
+        let cluster = Cluster { proposer, replica, names };
         cluster.registry()
     };
     let (hidden, shown) = (cluster(Names::Hidden), cluster(Names::Shown));
@@ -55,10 +51,7 @@ pub(crate) fn scraper(
             let backups = state.problems_of_backups(now);
             (state.failing_crons().len(), backups.len())
         });
-        let gauges = [
-            (&metrics.crons_failing, crons),
-            (&metrics.backups_failing, backups),
-        ];
+        let gauges = [(&metrics.crons_failing, crons), (&metrics.backups_failing, backups)];
         for (gauge, count) in gauges {
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
         }
@@ -108,46 +101,21 @@ impl Collector for Cluster {
         if self.proposer.is_removed() {
             return Ok(());
         }
-        let (nodes, instances) = self
-            .replica
-            .read(|state| (count_nodes(state), count_instances(state, self.names)));
+        let (nodes, instances) = self.replica.read(|state| (count_nodes(state), count_instances(state, self.names)));
         gauge(&mut encoder, "nodes", "Nodes by state", &nodes)?;
-        let states = self
-            .replica
-            .read(|state| count_applications(state, self.names));
-        gauge(
-            &mut encoder,
-            "applications",
-            "Applications by state",
-            &states,
-        )?;
+        let states = self.replica.read(|state| count_applications(state, self.names));
+        gauge(&mut encoder, "applications", "Applications by state", &states)?;
         let now = self.replica.now();
         gauge(
             &mut encoder,
             "standby_age_seconds",
             "Age of the copies that asynchronous standbys have",
-            &self
-                .replica
-                .read(|state| standby_ages(state, self.names, now)),
+            &self.replica.read(|state| standby_ages(state, self.names, now)),
         )?;
-        let wanted = instances
-            .iter()
-            .map(|(labels, count)| (labels.clone(), count.wanted));
-        gauge(
-            &mut encoder,
-            "instances_wanted",
-            "Instances that the current versions should have",
-            &wanted.collect(),
-        )?;
-        let running = instances
-            .into_iter()
-            .map(|(labels, count)| (labels, count.running));
-        gauge(
-            &mut encoder,
-            "instances_running",
-            "How many of the wanted instances are running",
-            &running.collect(),
-        )
+        let wanted = instances.iter().map(|(labels, count)| (labels.clone(), count.wanted));
+        gauge(&mut encoder, "instances_wanted", "Instances that the current versions should have", &wanted.collect())?;
+        let running = instances.into_iter().map(|(labels, count)| (labels, count.running));
+        gauge(&mut encoder, "instances_running", "How many of the wanted instances are running", &running.collect())
     }
 }
 
@@ -171,10 +139,7 @@ fn gauge(
 fn count_nodes(state: &State) -> BTreeMap<Labels, u64> {
     let nodes = state.nodes();
     let count = |state| nodes.iter().filter(|node| node.state == state).count();
-    NODE_STATES
-        .into_iter()
-        .map(|(state, name)| (vec![("state", name.to_owned())], count(state) as u64))
-        .collect()
+    NODE_STATES.into_iter().map(|(state, name)| (vec![("state", name.to_owned())], count(state) as u64)).collect()
 }
 
 fn count_applications(state: &State, names: Names) -> BTreeMap<Labels, u64> {
@@ -187,9 +152,7 @@ fn count_applications(state: &State, names: Names) -> BTreeMap<Labels, u64> {
     for application in state.applications().values() {
         let mut labels = label(state.condition(application).state);
         if names == Names::Shown {
-            let workspace = workspaces
-                .iter()
-                .find(|one| one.id == application.workspace);
+            let workspace = workspaces.iter().find(|one| one.id == application.workspace);
             labels.extend(workspace.map(|one| ("workspace", one.stub.to_string())));
             labels.push(("application", application.name.to_string()));
         }
@@ -227,9 +190,7 @@ fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
         let Some(version) = current.filter(|version| version.goal == VersionGoal::Running) else {
             continue;
         };
-        let workspace = workspaces
-            .iter()
-            .find(|one| one.id == application.workspace);
+        let workspace = workspaces.iter().find(|one| one.id == application.workspace);
         let workspace = workspace.map_or_else(String::new, |one| one.stub.to_string());
         for instance_type in &version.spec.instance_types {
             let name = &instance_type.name;
@@ -241,11 +202,7 @@ fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
                     ("instance_type", name.to_string()),
                 ],
             };
-            let wanted = if application.has_stopped(instance_type) {
-                0
-            } else {
-                u64::from(version.quantity(name))
-            };
+            let wanted = if application.has_stopped(instance_type) { 0 } else { u64::from(version.quantity(name)) };
             let count = counts.entry(labels).or_default();
             count.wanted += wanted;
             // There may be more for a moment, but they do not make up for missing instances of other types.
@@ -256,13 +213,9 @@ fn count_instances(state: &State, names: Names) -> BTreeMap<Labels, Instances> {
 }
 
 fn running(state: &State, version: &Version, instance_type: &InstanceTypeName) -> u64 {
-    let instances = version
-        .instances
-        .iter()
-        .filter_map(|id| state.instances().get(id));
-    let running = instances.filter(|instance| {
-        instance.instance_type == *instance_type && instance.seen.state == InstanceState::Running
-    });
+    let instances = version.instances.iter().filter_map(|id| state.instances().get(id));
+    let running = instances
+        .filter(|instance| instance.instance_type == *instance_type && instance.seen.state == InstanceState::Running);
     running.count() as u64
 }
 

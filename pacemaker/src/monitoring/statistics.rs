@@ -66,19 +66,11 @@ pub(crate) struct Rounds {
 
 impl Rounds {
     pub(crate) fn new(requests: NodeRequests) -> Self {
-        Self {
-            requests,
-            cache: Mutex::default(),
-            suspects: Mutex::default(),
-        }
+        Self { requests, cache: Mutex::default(), suspects: Mutex::default() }
     }
 
     /// The answers of these nodes, which may have just been given to another caller.
-    pub(crate) async fn query(
-        &self,
-        subjects: Subjects,
-        nodes: Vec<Node>,
-    ) -> Arc<MergedStatistics> {
+    pub(crate) async fn query(&self, subjects: Subjects, nodes: Vec<Node>) -> Arc<MergedStatistics> {
         let answers = self.cache_entry(subjects);
         let fetch = || async { Arc::new(self.query_all(subjects, nodes).await) };
         Arc::clone(answers.get_or_init(fetch).await)
@@ -96,9 +88,7 @@ impl Rounds {
             let oldest = *oldest;
             cache.remove(&oldest);
         }
-        let (_, answers) = cache
-            .entry(subjects)
-            .or_insert_with(|| (Instant::now(), Arc::default()));
+        let (_, answers) = cache.entry(subjects).or_insert_with(|| (Instant::now(), Arc::default()));
         Arc::clone(answers)
     }
 
@@ -130,14 +120,8 @@ impl Rounds {
     /// None if the node does not answer, or if its release is too old.
     async fn query_one(&self, subjects: &Subjects, node: &Node) -> Option<Record> {
         let Window { from, step, count } = subjects.window;
-        let query = Question {
-            from,
-            step,
-            count,
-            by: subjects.by,
-            application: subjects.application,
-            now: wall_clock(),
-        };
+        let query =
+            Question { from, step, count, by: subjects.by, application: subjects.application, now: wall_clock() };
         let timeout = match self.suspects.lock().contains(&node.id) {
             true => SUSPECT_TIMEOUT,
             false => NODE_TIMEOUT,
@@ -146,20 +130,14 @@ impl Rounds {
             let request = self.requests.get(node, QUERY_NODE.path)?;
             let request = request.query(&query).timeout(timeout);
             let answer = request.send().await.map_err(|error| error_chain(&error))?;
-            let answer = answer
-                .error_for_status()
-                .map_err(|error| error_chain(&error))?;
+            let answer = answer.error_for_status().map_err(|error| error_chain(&error))?;
             let bytes = answer.bytes().await.map_err(|error| error_chain(&error))?;
             Record::from_bytes(&bytes).map_err(|error| error_chain(&error))
         };
         match fetch.await {
             Ok(record) => Some(record),
             Err(error) => {
-                tracing::debug!(
-                    node = node.id.0,
-                    error,
-                    "could not get the statistics of a node"
-                );
+                tracing::debug!(node = node.id.0, error, "could not get the statistics of a node");
                 None
             }
         }

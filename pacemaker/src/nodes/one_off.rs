@@ -68,11 +68,7 @@ pub(crate) enum OneOffError {
     Unwritten(#[from] serde_json::Error),
     /// The node refused, or did not answer.
     #[error("node {node} ({name}) {reason}")]
-    Node {
-        node: NodeId,
-        name: String,
-        reason: String,
-    },
+    Node { node: NodeId, name: String, reason: String },
 }
 
 impl OneOffs {
@@ -123,22 +119,11 @@ impl OneOffs {
         let prepared = self.replica.read(|state| prepare(state, id));
         let (node, mut assigned) = prepared.map_err(OneOffError::Refused)?;
         self.replica.read(|state| {
-            state
-                .addresses(self.routers)
-                .complete_urls(&mut assigned.subject);
+            state.addresses(self.routers).complete_urls(&mut assigned.subject);
         });
-        references::resolve_application(
-            &mut assigned.env,
-            &assigned.secrets,
-            &assigned.subject.urls,
-        );
+        references::resolve_application(&mut assigned.env, &assigned.secrets, &assigned.subject.urls);
         self.sealer.open_all(&mut assigned.env, &assigned.secrets)?;
-        let AssignedInstance {
-            env,
-            secrets,
-            services,
-            ..
-        } = &mut assigned;
+        let AssignedInstance { env, secrets, services, .. } = &mut assigned;
         self.sealer.open_services(services, env, secrets)?;
         assigned.cron_key = assigned.cron_key.map(|key| self.sealer.cron_key(&key));
         Ok((node, assigned))
@@ -146,21 +131,14 @@ impl OneOffs {
 
     /// Runs a command on a node. `input` consists of frames, of which the first is that of [`start_frame`]. The command
     /// is stopped when the input ends, or when the answer is dropped.
-    pub(crate) async fn start(
-        &self,
-        node: NodeId,
-        input: reqwest::Body,
-    ) -> Result<CommandOutput, OneOffError> {
+    pub(crate) async fn start(&self, node: NodeId, input: reqwest::Body) -> Result<CommandOutput, OneOffError> {
         let (name, base) = self.address(node);
         let failed = |reason: String| OneOffError::Node { node, name, reason };
         let url = format!("{}{}", base.trim_end_matches('/'), HEART_RUN.path);
         let client = match self.nodes.for_commands(node) {
             Ok(client) => client,
             Err(error) => {
-                return Err(failed(format!(
-                    "cannot be reached: {}",
-                    error_chain(&error)
-                )));
+                return Err(failed(format!("cannot be reached: {}", error_chain(&error))));
             }
         };
         let mut request = client.post(url).body(input);
@@ -183,9 +161,7 @@ impl OneOffs {
             status if status.is_success() => {
                 return Ok(answer.bytes_stream().take_until(lost).boxed());
             }
-            StatusCode::NOT_FOUND => {
-                "refused: its pm is too old to run commands, so upgrade it".to_owned()
-            }
+            StatusCode::NOT_FOUND => "refused: its pm is too old to run commands, so upgrade it".to_owned(),
             StatusCode::TOO_MANY_REQUESTS => {
                 "refused: too many commands are running there, so wait for one to end".to_owned()
             }
@@ -217,11 +193,8 @@ pub(crate) fn start_frame(run: &HeartRun) -> Result<Vec<u8>, OneOffError> {
 
 /// Returns when a node has been down or removed for [`DOWN_LIMIT`] without interruption.
 async fn wait_until_lost(replica: Arc<Replica>, id: NodeId) {
-    let is_down = |state: &State| {
-        state
-            .node(id)
-            .is_none_or(|node| matches!(node.state, NodeState::Down | NodeState::Stopped))
-    };
+    let is_down =
+        |state: &State| state.node(id).is_none_or(|node| matches!(node.state, NodeState::Down | NodeState::Stopped));
     loop {
         replica.wait_for(|state| is_down(state).then_some(())).await;
         let recovery = replica.wait_for(|state| (!is_down(state)).then_some(()));

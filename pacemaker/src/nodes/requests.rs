@@ -21,24 +21,9 @@ impl NodeRequests {
     }
 
     /// The same for any method.
-    pub(crate) fn request(
-        &self,
-        node: &Node,
-        method: Method,
-        path: &str,
-    ) -> Result<RequestBuilder, String> {
-        let client = self
-            .connections
-            .to(node.id)
-            .map_err(|error| error_chain(&error))?;
-        let request = client.request(
-            method,
-            format!("{}{path}", node.description.api.trim_end_matches('/')),
-        );
-        Ok(if self.connections.is_tls() {
-            request
-        } else {
-            request.bearer_auth(self.token.reveal())
-        })
+    pub(crate) fn request(&self, node: &Node, method: Method, path: &str) -> Result<RequestBuilder, String> {
+        let client = self.connections.to(node.id).map_err(|error| error_chain(&error))?;
+        let request = client.request(method, format!("{}{path}", node.description.api.trim_end_matches('/')));
+        Ok(if self.connections.is_tls() { request } else { request.bearer_auth(self.token.reveal()) })
     }
 }

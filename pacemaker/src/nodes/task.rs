@@ -93,8 +93,7 @@ impl OneOffs {
     ) -> Result<RunningTask, OneOffError> {
         let chunks = input.map(|piece| frame(FrameKind::Input, &piece));
         let end = stream::once(async { frame(FrameKind::InputEnd, &[]) });
-        self.run_adjusted(tried, task, |_| {}, chunks.chain(end))
-            .await
+        self.run_adjusted(tried, task, |_| {}, chunks.chain(end)).await
     }
 
     /// Starts a task whose input already consists of frames, after `adjust` has changed what the heart is told.
@@ -111,9 +110,7 @@ impl OneOffs {
         loop {
             let id = Self::number()?;
             let (workspace, name) = (&task.workspace, &task.application);
-            let prepared = self
-                .replica
-                .read(|state| state.task(workspace, name, id, &tried));
+            let prepared = self.replica.read(|state| state.task(workspace, name, id, &tried));
             let (node, assigned) = match prepared {
                 Ok(prepared) => prepared,
                 Err(rejection) => return Err(refusal.unwrap_or(OneOffError::Refused(rejection))),
@@ -167,9 +164,7 @@ impl OneOffs {
         };
         let adjust = |run: &mut HeartRun| {
             run.terminal.clone_from(&terminal);
-            run.assigned
-                .env
-                .insert(SESSION_COMMAND.to_owned(), line.clone());
+            run.assigned.env.insert(SESSION_COMMAND.to_owned(), line.clone());
         };
         let started = self.run_adjusted(Vec::new(), task, adjust, input).await;
         started.map_err(|error| error.to_string())
@@ -186,8 +181,7 @@ impl OneOffs {
     ) -> Result<RunningTask, OneOffError> {
         let prepared = self.prepare_client(client.application, client.purpose, tried);
         // All nodes have been tried, and may have recovered.
-        let prepared =
-            prepared.or_else(|_| self.prepare_client(client.application, client.purpose, &[]));
+        let prepared = prepared.or_else(|_| self.prepare_client(client.application, client.purpose, &[]));
         let (node, mut assigned) = prepared?;
         tried.push(node);
         assigned.startup.clear();
@@ -237,11 +231,7 @@ fn take<T>(shared: &Mutex<Option<T>>) -> Option<T> {
 
 impl RunningTask {
     fn new(chunks: CommandOutput, cancel_guard: DropGuard) -> Self {
-        Self {
-            chunks,
-            frames: Frames::default(),
-            _cancel_guard: cancel_guard,
-        }
+        Self { chunks, frames: Frames::default(), _cancel_guard: cancel_guard }
     }
 
     /// Its output as frames, up to the one that says how it ended.
@@ -251,9 +241,7 @@ impl RunningTask {
             Some(match task.next().await {
                 TaskEvent::Output(bytes) => (frame(FrameKind::Output, &bytes), Some(task)),
                 TaskEvent::Errors(bytes) => (frame(FrameKind::Errors, &bytes), Some(task)),
-                TaskEvent::End(end) => {
-                    (frame(FrameKind::End, &serde_json::to_vec(&end).ok()?), None)
-                }
+                TaskEvent::End(end) => (frame(FrameKind::End, &serde_json::to_vec(&end).ok()?), None),
             })
         })
     }
@@ -266,11 +254,7 @@ impl RunningTask {
                 TaskEvent::Output(bytes) => append_tail(&mut output, &bytes),
                 TaskEvent::Errors(bytes) => append_tail(&mut errors, &bytes),
                 TaskEvent::End(end) => {
-                    return TaskResult {
-                        end,
-                        output,
-                        errors,
-                    };
+                    return TaskResult { end, output, errors };
                 }
             }
         }
@@ -286,10 +270,7 @@ impl RunningTask {
                     let end = serde_json::from_slice(&content);
                     return end.map_or_else(|_| lost(), TaskEvent::End);
                 }
-                Ok(Some((
-                    FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size,
-                    _,
-                ))) => {}
+                Ok(Some((FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size, _))) => {}
                 Ok(None) => match self.chunks.next().await {
                     Some(Ok(piece)) => self.frames.push(&piece),
                     Some(Err(_)) | None => return lost(),

@@ -60,14 +60,7 @@ impl Account {
 
     /// The credentials for an application, with the keys that they had in 2013.
     pub(super) fn credentials(&self, protocol: &str, scheme: &str) -> Map<String, Value> {
-        let Self {
-            name,
-            login,
-            password,
-            hostname,
-            port,
-            ..
-        } = self;
+        let Self { name, login, password, hostname, port, .. } = self;
         let (password, address) = (password.reveal(), self.address());
         object(json!({
             "protocol": protocol,
@@ -87,9 +80,7 @@ impl Account {
 
     /// The logins that are no longer valid.
     pub(super) fn stale_logins(&self) -> impl Iterator<Item = String> {
-        self.logins()
-            .into_iter()
-            .filter(|login| *login != self.login)
+        self.logins().into_iter().filter(|login| *login != self.login)
     }
 
     /// Host and port as in a URL.
@@ -140,10 +131,7 @@ fn name(application: &str, service: &str, suffix: &str) -> String {
     let (hash, _) = hash.as_str().split_at(HASH_DIGITS);
     let suffix = format!("_{hash}{suffix}");
     let max_len = NAME_MAX_BYTES.saturating_sub(suffix.len());
-    let prefix: String = format!("{first}_{}", sanitize(service))
-        .chars()
-        .take(max_len)
-        .collect();
+    let prefix: String = format!("{first}_{}", sanitize(service)).chars().take(max_len).collect();
     format!("{}{suffix}", prefix.trim_end_matches('_'))
 }
 
@@ -154,10 +142,7 @@ mod tests {
     #[test]
     fn account_names_identify_their_owner_and_are_unique() {
         assert_eq!(name("Shop", "db", "_5_a1b2"), "shop_db_5_a1b2");
-        let long = [
-            "a-database-with-a-long-name-1",
-            "a-database-with-a-long-name-2",
-        ];
+        let long = ["a-database-with-a-long-name-1", "a-database-with-a-long-name-2"];
         let names = long.map(|service| name("shop", service, "_5"));
         assert!(names.iter().all(|name| name.len() <= NAME_MAX_BYTES));
         assert_ne!(names[0], names[1]);

@@ -51,10 +51,7 @@ impl Account {
         let number = |rest: &str| rest.parse().ok();
         match rest.strip_prefix("_new_") {
             Some(rest) => number(rest).map(SideDatabase::Loaded),
-            None => rest
-                .strip_prefix("_old_")
-                .and_then(number)
-                .map(SideDatabase::Kept),
+            None => rest.strip_prefix("_old_").and_then(number).map(SideDatabase::Kept),
         }
     }
 
@@ -66,19 +63,11 @@ impl Account {
 
     /// Selects the databases that must be deleted before something is loaded under this number: half-finished earlier
     /// attempts, and abandoned loads.
-    pub(super) fn leftovers(
-        &self,
-        databases: Vec<String>,
-        number: u64,
-    ) -> impl Iterator<Item = String> {
-        databases
-            .into_iter()
-            .filter(move |name| match self.data_of(name) {
-                Some(SideDatabase::Loaded(begun)) => {
-                    begun == number || begun.saturating_add(ABANDONED_AFTER) < number
-                }
-                Some(SideDatabase::Kept(_)) | None => false,
-            })
+    pub(super) fn leftovers(&self, databases: Vec<String>, number: u64) -> impl Iterator<Item = String> {
+        databases.into_iter().filter(move |name| match self.data_of(name) {
+            Some(SideDatabase::Loaded(begun)) => begun == number || begun.saturating_add(ABANDONED_AFTER) < number,
+            Some(SideDatabase::Kept(_)) | None => false,
+        })
     }
 }
 

@@ -47,9 +47,7 @@ impl Provider for Bucket {
         let (bucket, login) = (name(&request, &account), &account.login);
         server.create_bucket(&bucket).await?;
         server.create_account(login).await?;
-        server
-            .allow(login, POLICY, &policy(&server.resource(&bucket)))
-            .await?;
+        server.allow(login, POLICY, &policy(&server.resource(&bucket))).await?;
         let known = server.keys(login).await?;
         let issued = request.issued()?.into_iter().find_map(|issued| {
             let text = |name: &str| issued.get(name)?.as_str().map(ToOwned::to_owned);

@@ -18,11 +18,7 @@ pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duratio
 
 impl ServiceDuty {
     /// Carries out a cleanup, and records it.
-    pub(super) async fn clean_up(
-        &self,
-        cleanup: &ServiceCleanup,
-        backoff: &mut Backoff,
-    ) -> AttemptOutcome {
+    pub(super) async fn clean_up(&self, cleanup: &ServiceCleanup, backoff: &mut Backoff) -> AttemptOutcome {
         let is_wanted = self.context.read(|state| state.wants_cleanup(cleanup));
         if !is_wanted {
             return AttemptOutcome::Done;
@@ -45,23 +41,15 @@ impl ServiceDuty {
     }
 
     async fn clean_up_once(&self, cleanup: &ServiceCleanup) -> io::Result<()> {
-        let ClusterContext {
-            replica, sealer, ..
-        } = &self.context;
+        let ClusterContext { replica, sealer, .. } = &self.context;
         let service = &cleanup.service;
         let source = replica.read(|state| state.source_of(cleanup.application, service));
         let is_removed = cleanup.task == CleanupKind::Remove;
         if is_removed && matches!(source, Source::Own(_)) {
-            let managed = ManagedService {
-                replica,
-                sealer,
-                owner: cleanup.application,
-                service,
-            };
+            let managed = ManagedService { replica, sealer, owner: cleanup.application, service };
             return managed.remove(&self.proposer).await;
         }
-        let application =
-            replica.read(|state| state.applications().get(&cleanup.application).cloned());
+        let application = replica.read(|state| state.applications().get(&cleanup.application).cloned());
         let has_none = matches!(source, Source::Gone | Source::Borrowed(_));
         let Some(application) = application.filter(|_| !has_none) else {
             return Ok(());

@@ -62,21 +62,14 @@ impl Provider for Mongodb {
 pub(super) fn image() -> ImageSpec {
     let script = quoted(include_str!("mongodb/start.sh")).replace('%', "%%");
     ImageSpec {
-        source: ImageSource::Registry {
-            reference: IMAGE.to_owned(),
-            digest: None,
-        },
+        source: ImageSource::Registry { reference: IMAGE.to_owned(), digest: None },
         // Hearts recognize a managed server by the last word, and stop it after the applications.
         entrypoint: Some(format!("/bin/sh -c {script} paasmaker.server.mongodb")),
         command: None,
         // An agent that is not root cannot switch users.
         user: Some("0".to_owned()),
         directory: None,
-        volumes: vec![Volume {
-            name: "mongodb".to_owned(),
-            path: "/data/db".to_owned(),
-            is_file: false,
-        }],
+        volumes: vec![Volume { name: "mongodb".to_owned(), path: "/data/db".to_owned(), is_file: false }],
         // Only sharded clusters use this volume.
         ephemeral: vec!["/data/configdb".to_owned()],
         files: BTreeMap::new(),

@@ -21,8 +21,7 @@ use super::transfer::Content;
 use super::{CheckResult, CreateResult, Provider, ServiceRequest, abbreviate, await_greeting};
 
 /// A query for the connections to a database, and the server's limit.
-const CONNECTIONS: &str =
-    "SELECT COUNT(*), @@max_connections FROM information_schema.processlist WHERE db = ?";
+const CONNECTIONS: &str = "SELECT COUNT(*), @@max_connections FROM information_schema.processlist WHERE db = ?";
 
 /// A query for the five highest [`QueryCost`]s in the slow log of a managed server.
 const COSTS: &str = "SELECT LEFT(sql_text, 10000), COUNT(*), CAST(SUM(TIME_TO_SEC(query_time)) * 1000 AS UNSIGNED) \
@@ -39,13 +38,8 @@ impl Provider for Mysql {
     async fn create(&self, request: ServiceRequest) -> CreateResult {
         let account = Account::for_request(&request)?;
         let (name, login) = (&account.name, &account.login);
-        let grant = format!(
-            "GRANT ALL PRIVILEGES ON `{}`.* TO '{login}'@'%'",
-            pattern(name)
-        );
-        let statements = admission(&account)
-            .into_iter()
-            .chain([creation(name), grant]);
+        let grant = format!("GRANT ALL PRIVILEGES ON `{}`.* TO '{login}'@'%'", pattern(name));
+        let statements = admission(&account).into_iter().chain([creation(name), grant]);
         run(connect(&request).await?, statements).await?;
         Ok(account.credentials("mysql", "mysql"))
     }
@@ -78,9 +72,7 @@ impl Provider for Mysql {
         let mut connection = connect(&request).await?;
         beside::discard_all(&mut connection, &account).await?;
         let database = format!("DROP DATABASE IF EXISTS `{}`", account.name);
-        let logins = account
-            .logins()
-            .map(|login| format!("DROP USER IF EXISTS '{login}'@'%'"));
+        let logins = account.logins().map(|login| format!("DROP USER IF EXISTS '{login}'@'%'"));
         let statements = [database].into_iter().chain(logins);
         run(connection, statements).await
     }
@@ -90,10 +82,7 @@ impl Provider for Mysql {
         let mut connection = connect(&request).await?;
         for login in account.stale_logins() {
             let known = "SELECT 1 FROM mysql.user WHERE user = ?";
-            let known: Option<u8> = connection
-                .exec_first(known, (&login,))
-                .await
-                .map_err(io_error)?;
+            let known: Option<u8> = connection.exec_first(known, (&login,)).await.map_err(io_error)?;
             if known.is_none() {
                 continue;
             }
@@ -119,10 +108,7 @@ impl Provider for Mysql {
             AND NOT EXISTS (SELECT 1 FROM information_schema.processlist WHERE db = ?)";
         let Account { name, .. } = Account::for_request(&request)?;
         let mut connection = connect(&request).await?;
-        let is_unused = connection
-            .exec_first(query, (&name, &name))
-            .await
-            .map_err(io_error)?;
+        let is_unused = connection.exec_first(query, (&name, &name)).await.map_err(io_error)?;
         connection.disconnect().await.map_err(io_error)?;
         Ok(is_unused == Some(true))
     }
@@ -151,12 +137,7 @@ impl Provider for Mysql {
         })
     }
 
-    async fn prepare(
-        &self,
-        request: ServiceRequest,
-        number: u64,
-        _: &str,
-    ) -> io::Result<Option<String>> {
+    async fn prepare(&self, request: ServiceRequest, number: u64, _: &str) -> io::Result<Option<String>> {
         beside::prepare(&request, number).await
     }
 
@@ -168,11 +149,7 @@ impl Provider for Mysql {
         beside::discard(&request, data).await
     }
 
-    async fn export(
-        &self,
-        request: ServiceRequest,
-        _: Option<SideDatabase>,
-    ) -> io::Result<Content> {
+    async fn export(&self, request: ServiceRequest, _: Option<SideDatabase>) -> io::Result<Content> {
         let Account { name, .. } = Account::for_request(&request)?;
         let mut connection = connect(&request).await?;
         let dump = routines::read(&mut connection, &name).await?;
@@ -182,10 +159,7 @@ impl Provider for Mysql {
 
     async fn check(&self, request: ServiceRequest) -> CheckResult {
         let mut connection = connect(&request).await?;
-        let version: Option<String> = connection
-            .query_first("SELECT VERSION()")
-            .await
-            .map_err(io_error)?;
+        let version: Option<String> = connection.query_first("SELECT VERSION()").await.map_err(io_error)?;
         let grants: Vec<String> = connection.query("SHOW GRANTS").await.map_err(io_error)?;
         let is_sufficient = |grant: &String| {
             let is_global = grant.contains("ON *.*");
@@ -211,9 +185,7 @@ async fn connect(request: &ServiceRequest) -> io::Result<Conn> {
         // The socket may be that of another machine.
         .prefer_socket(false);
     let unreachable = |error| io::Error::new(io::ErrorKind::NotConnected, io_error(error));
-    await_greeting(offer, Conn::new(options))
-        .await?
-        .map_err(unreachable)
+    await_greeting(offer, Conn::new(options)).await?.map_err(unreachable)
 }
 
 /// The statement that creates a database, unless it exists.
@@ -223,11 +195,7 @@ fn creation(name: &str) -> String {
 
 /// The statements that create or repair an application's login.
 fn admission(account: &Account) -> [String; 2] {
-    let user = format!(
-        "'{}'@'%' IDENTIFIED BY '{}'",
-        account.login,
-        account.password.reveal()
-    );
+    let user = format!("'{}'@'%' IDENTIFIED BY '{}'", account.login, account.password.reveal());
     // 0 means that there is no limit.
     let limit = account.connections.unwrap_or_default();
     [
@@ -247,10 +215,7 @@ async fn run(mut connection: Conn, statements: impl IntoIterator<Item = String>)
 async fn size(connection: &mut Conn, database: &str) -> io::Result<Option<u64>> {
     let query = "SELECT CAST(COALESCE(SUM(data_length + index_length), 0) AS UNSIGNED) \
                  FROM information_schema.tables WHERE table_schema = ?";
-    connection
-        .exec_first(query, (database,))
-        .await
-        .map_err(io_error)
+    connection.exec_first(query, (database,)).await.map_err(io_error)
 }
 
 /// In a grant, `_` matches any character.
@@ -277,10 +242,7 @@ async fn grant(connection: &mut Conn, account: &Account, database: &str) -> io::
 async fn revoke(connection: &mut Conn, account: &Account, database: &str) -> io::Result<()> {
     let pattern = pattern(database);
     let granted = "SELECT user FROM mysql.db WHERE host = '%' AND db = ?";
-    let granted: Vec<String> = connection
-        .exec(granted, (&pattern,))
-        .await
-        .map_err(io_error)?;
+    let granted: Vec<String> = connection.exec(granted, (&pattern,)).await.map_err(io_error)?;
     for login in account.logins() {
         if granted.contains(&login) {
             let revoke = format!("REVOKE ALL PRIVILEGES ON `{pattern}`.* FROM '{login}'@'%'");
@@ -293,12 +255,8 @@ async fn revoke(connection: &mut Conn, account: &Account, database: &str) -> io:
 
 /// Ends an account's sessions in the databases that match a pattern.
 async fn end_sessions(connection: &mut Conn, login: &str, pattern: &str) -> io::Result<()> {
-    let of =
-        "SELECT id FROM information_schema.processlist WHERE user = ? AND COALESCE(db, '') LIKE ?";
-    let open: Vec<u64> = connection
-        .exec(of, (login, pattern))
-        .await
-        .map_err(io_error)?;
+    let of = "SELECT id FROM information_schema.processlist WHERE user = ? AND COALESCE(db, '') LIKE ?";
+    let open: Vec<u64> = connection.exec(of, (login, pattern)).await.map_err(io_error)?;
     for id in open {
         // The session may have ended already.
         let ended = connection.query_drop(format!("KILL {id}")).await;

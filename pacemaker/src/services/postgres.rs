@@ -32,18 +32,11 @@ impl Provider for Postgres {
     async fn create(&self, request: ServiceRequest) -> CreateResult {
         let account = Account::for_request(&request)?;
         let client = connect(&request).await?;
-        admit(&client, &account)
-            .await
-            .map_err(|error| io_error(&error))?;
-        let is_new = ensure_database(&client, &account.name)
-            .await
-            .map_err(|error| io_error(&error))?;
+        admit(&client, &account).await.map_err(|error| io_error(&error))?;
+        let is_new = ensure_database(&client, &account.name).await.map_err(|error| io_error(&error))?;
         if is_new && request.is_managed {
             let marker = format!("SELECT {}", wal::marker(&account.name));
-            client
-                .batch_execute(&marker)
-                .await
-                .map_err(|error| io_error(&error))?;
+            client.batch_execute(&marker).await.map_err(|error| io_error(&error))?;
         }
         extensions::create(&request, &account.name).await?;
         Ok(account.credentials("pgsql", "postgres"))
@@ -51,9 +44,7 @@ impl Provider for Postgres {
 
     async fn admit(&self, request: ServiceRequest) -> io::Result<()> {
         let account = Account::for_request(&request)?;
-        admit(&connect(&request).await?, &account)
-            .await
-            .map_err(|error| io_error(&error))
+        admit(&connect(&request).await?, &account).await.map_err(|error| io_error(&error))
     }
 
     async fn has_database(&self, request: ServiceRequest) -> io::Result<bool> {
@@ -70,10 +61,7 @@ impl Provider for Postgres {
         let logins = account.logins().into_iter().rev();
         let logins = logins.map(|login| format!("DROP ROLE IF EXISTS \"{login}\""));
         for statement in [database].into_iter().chain(logins) {
-            client
-                .batch_execute(&statement)
-                .await
-                .map_err(|error| io_error(&error))?;
+            client.batch_execute(&statement).await.map_err(|error| io_error(&error))?;
         }
         Ok(())
     }
@@ -86,11 +74,8 @@ impl Provider for Postgres {
                 if !has_role(&client, &login).await? {
                     continue;
                 }
-                client
-                    .batch_execute(&format!("ALTER ROLE \"{login}\" NOLOGIN"))
-                    .await?;
-                let end =
-                    "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1";
+                client.batch_execute(&format!("ALTER ROLE \"{login}\" NOLOGIN")).await?;
+                let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = $1";
                 client.execute(end, &[&login]).await?;
             }
             Ok(())
@@ -111,12 +96,7 @@ impl Provider for Postgres {
         activity::read(&request).await
     }
 
-    async fn prepare(
-        &self,
-        request: ServiceRequest,
-        number: u64,
-        head: &str,
-    ) -> io::Result<Option<String>> {
+    async fn prepare(&self, request: ServiceRequest, number: u64, head: &str) -> io::Result<Option<String>> {
         beside::prepare(&request, number, head).await
     }
 
@@ -137,8 +117,7 @@ impl Provider for Postgres {
         );
         let row = query.await.map_err(|error| io_error(&error))?;
         if !row.get::<_, bool>(1) {
-            let reason =
-                "the account may not create databases and roles: ALTER ROLE … CREATEDB CREATEROLE";
+            let reason = "the account may not create databases and roles: ALTER ROLE … CREATEDB CREATEROLE";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
         }
         Ok(format!("PostgreSQL {}", row.get::<_, String>(0)))
@@ -165,15 +144,8 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
     let connected = await_greeting(offer, config.connect(NoTls)).await?;
     let unreachable = |error: tokio_postgres::Error| {
         // A server that is recovering or full only needs time.
-        let is_busy = matches!(
-            error.code(),
-            Some(&SqlState::CANNOT_CONNECT_NOW | &SqlState::TOO_MANY_CONNECTIONS)
-        );
-        let kind = if is_busy {
-            io::ErrorKind::TimedOut
-        } else {
-            io::ErrorKind::NotConnected
-        };
+        let is_busy = matches!(error.code(), Some(&SqlState::CANNOT_CONNECT_NOW | &SqlState::TOO_MANY_CONNECTIONS));
+        let kind = if is_busy { io::ErrorKind::TimedOut } else { io::ErrorKind::NotConnected };
         io::Error::new(kind, io_error(&error))
     };
     let (client, connection) = connected.map_err(unreachable)?;
@@ -190,29 +162,16 @@ async fn connect_to(database: &str, request: &ServiceRequest) -> io::Result<Clie
 ///
 /// Names and passwords only contain letters, digits and harmless signs, so they can be part of a statement.
 async fn admit(client: &Client, account: &Account) -> Result<(), tokio_postgres::Error> {
-    let Account {
-        name,
-        login,
-        password,
-        ..
-    } = account;
+    let Account { name, login, password, .. } = account;
     // Hashed, because the statement may appear in the server's log, and in ours.
     let password = scram_sha_256(password.reveal().as_bytes());
-    let limit = account
-        .connections
-        .map_or_else(|| "-1".to_owned(), |count| count.to_string());
+    let limit = account.connections.map_or_else(|| "-1".to_owned(), |count| count.to_string());
     let has_owner = has_role(client, name).await?;
     if name != login {
         if !has_owner {
-            client
-                .batch_execute(&format!("CREATE ROLE \"{name}\""))
-                .await?;
+            client.batch_execute(&format!("CREATE ROLE \"{name}\"")).await?;
         }
-        let verb = if has_role(client, login).await? {
-            "ALTER"
-        } else {
-            "CREATE"
-        };
+        let verb = if has_role(client, login).await? { "ALTER" } else { "CREATE" };
         // Everything that it creates belongs to the owner.
         let statements = format!(
             "{verb} ROLE \"{login}\" LOGIN PASSWORD '{password}' CONNECTION LIMIT {limit}; \
@@ -222,8 +181,7 @@ async fn admit(client: &Client, account: &Account) -> Result<(), tokio_postgres:
         client.batch_execute(&statements).await?;
     } else {
         let verb = if has_owner { "ALTER" } else { "CREATE" };
-        let statement =
-            format!("{verb} ROLE \"{name}\" LOGIN PASSWORD '{password}' CONNECTION LIMIT {limit}");
+        let statement = format!("{verb} ROLE \"{name}\" LOGIN PASSWORD '{password}' CONNECTION LIMIT {limit}");
         client.batch_execute(&statement).await?;
     }
     // Otherwise, the statement of a killed process keeps its locks, and commits later. Not every server can do this.
@@ -249,23 +207,15 @@ async fn ensure_database(client: &Client, name: &str) -> Result<bool, tokio_post
         return revoke_public(client, name).await.map(|()| false);
     }
     join_role(client, name).await?;
-    create_database(client, name, &format!("OWNER \"{name}\""))
-        .await
-        .map(|()| true)
+    create_database(client, name, &format!("OWNER \"{name}\"")).await.map(|()| true)
 }
 
 /// An account that is not a superuser can only give away what it could have itself.
 async fn join_role(client: &Client, role: &str) -> Result<(), tokio_postgres::Error> {
-    client
-        .batch_execute(&format!("GRANT \"{role}\" TO CURRENT_USER"))
-        .await
+    client.batch_execute(&format!("GRANT \"{role}\" TO CURRENT_USER")).await
 }
 
-async fn create_database(
-    client: &Client,
-    name: &str,
-    options: &str,
-) -> Result<(), tokio_postgres::Error> {
+async fn create_database(client: &Client, name: &str, options: &str) -> Result<(), tokio_postgres::Error> {
     let create = format!(
         // The default template may have been changed.
         "CREATE DATABASE \"{name}\" {options} TEMPLATE template0 ENCODING 'UTF8'"

@@ -50,9 +50,7 @@ impl Provider for Program {
         let mode = mode.map(|metadata| metadata.permissions().mode());
         match mode {
             Ok(mode) if mode & 0o111 != 0 => Ok(program.display().to_string()),
-            Ok(_) => Err(io::Error::other(
-                "its program is not executable: run chmod +x",
-            )),
+            Ok(_) => Err(io::Error::other("its program is not executable: run chmod +x")),
             Err(error) => Err(spawn_error(&program, &error)),
         }
     }

@@ -33,10 +33,8 @@ use crate::storage::blobs::JobLogs;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Credentials that are not secret. Others may come from an administrator's program, so they could be.
-const OPEN: [&str; 9] = [
-    "protocol", "hostname", "port", "database", "username", "prefix", "provider", "bucket",
-    "region",
-];
+const OPEN: [&str; 9] =
+    ["protocol", "hostname", "port", "database", "username", "prefix", "provider", "bucket", "region"];
 
 /// The duty to provide services; clones share the logs.
 #[derive(Clone, Debug)]
@@ -92,20 +90,14 @@ impl Duty for ServiceDuty {
     fn due(&mut self, state: &State) -> Vec<(ServiceTaskKey, ServiceTask)> {
         let handled = std::mem::replace(&mut self.handled, state.applied());
         let renewals = state.maybe_outdated(handled).into_iter();
-        let renewals =
-            renewals.map(|one| (ServiceTaskKey::Renewal(one), ServiceTask::Renewal(one)));
+        let renewals = renewals.map(|one| (ServiceTaskKey::Renewal(one), ServiceTask::Renewal(one)));
         let cleanups = state.cleanups(handled).into_iter().map(|one| {
             let service = one.service.name.clone();
             let key = ServiceTaskKey::Cleanup(one.application, service, one.task);
             (key, ServiceTask::Cleanup(one, BACKOFF))
         });
         let jobs = state.service_work(handled).into_iter();
-        let jobs = jobs.map(|work| {
-            (
-                ServiceTaskKey::Job(work.job),
-                ServiceTask::Job(work, LoggedProgress::default()),
-            )
-        });
+        let jobs = jobs.map(|work| (ServiceTaskKey::Job(work.job), ServiceTask::Job(work, LoggedProgress::default())));
         renewals.chain(cleanups).chain(jobs).collect()
     }
 
@@ -123,10 +115,7 @@ impl ServiceDuty {
         Self {
             context,
             logs: logs.clone(),
-            proposer: TermProposer {
-                proposer: proposer.clone(),
-                term: 0,
-            },
+            proposer: TermProposer { proposer: proposer.clone(), term: 0 },
             handled: Generation(0),
         }
     }
@@ -156,9 +145,7 @@ impl ServiceDuty {
                 let message = error.to_string();
                 if message != *reported {
                     tracing::info!(%job, %error, "could not prepare the services of an application: trying again");
-                    self.logs
-                        .add_line(job, &format!("waiting: {message}\n"))
-                        .await;
+                    self.logs.add_line(job, &format!("waiting: {message}\n")).await;
                     *reported = message;
                 }
                 return AttemptOutcome::RetryAfter(RETRY_DELAY);
@@ -209,16 +196,10 @@ impl ServiceDuty {
         let unused: Vec<String> = self.context.read(|state| {
             let application = state.applications().get(&work.application);
             let before = application.and_then(Application::current_version);
-            let before = before
-                .into_iter()
-                .flat_map(|version| &version.spec.services);
-            let is_unused = |service: &&ServiceSpec| {
-                service.has_data() && work.services.iter().all(|one| one.name != service.name)
-            };
-            before
-                .filter(is_unused)
-                .map(|service| service.name.to_string())
-                .collect()
+            let before = before.into_iter().flat_map(|version| &version.spec.services);
+            let is_unused =
+                |service: &&ServiceSpec| service.has_data() && work.services.iter().all(|one| one.name != service.name);
+            before.filter(is_unused).map(|service| service.name.to_string()).collect()
         });
         for name in unused {
             let application = &work.name;
@@ -243,18 +224,14 @@ impl ServiceDuty {
             Some(describe_overrides(&overrides, work.name.as_str()))
         });
         for warning in warnings.unwrap_or_default() {
-            self.logs
-                .add_line(work.job, &format!("notice: {warning}\n"))
-                .await;
+            self.logs.add_line(work.job, &format!("notice: {warning}\n")).await;
         }
     }
 
     /// Reports which services get no standby, although their manifest asks for one.
     async fn report_no_standby(&self, work: &ServiceWork) {
         for service in work.services.iter().filter(|service| service.standby) {
-            let source = self
-                .context
-                .read(|state| state.source_of(work.application, service));
+            let source = self.context.read(|state| state.source_of(work.application, service));
             if !matches!(source, Source::Own(_)) && !service.is_directory() {
                 let line = format!(
                     "notice: service `{}` gets no standby, because it is on an administrator's server; only managed servers have one\n",
@@ -269,15 +246,8 @@ impl ServiceDuty {
         let (replica, sealer) = (&self.context.replica, &self.context.sealer);
         let mut credentials = ServiceCredentials::new();
         for service in &work.services {
-            let named = |error: io::Error| {
-                io::Error::new(error.kind(), format!("service `{}`: {error}", service.name))
-            };
-            let managed = ManagedService {
-                replica,
-                sealer,
-                owner: work.application,
-                service,
-            };
+            let named = |error: io::Error| io::Error::new(error.kind(), format!("service `{}`: {error}", service.name));
+            let managed = ManagedService { replica, sealer, owner: work.application, service };
             // An administrator may have corrected the offer in the meantime.
             let source = replica.read(|state| state.source_of(work.application, service));
             let is_managed = matches!(source, Source::Own(_));
@@ -290,9 +260,7 @@ impl ServiceDuty {
                 (Source::Gone | Source::Borrowed(_), ServiceGoal::Absent) => continue,
                 (Source::Borrowed(origin), ServiceGoal::Present) => {
                     let issued = replica.read(|state| state.owner_credentials(&origin).cloned());
-                    let not_found = || {
-                        io::Error::other("the application that it belongs to does not use it now")
-                    };
+                    let not_found = || io::Error::other("the application that it belongs to does not use it now");
                     let issued = issued.ok_or_else(not_found).map_err(named)?;
                     credentials.extend([with_provider(service, borrowed_copy(issued.reveal()))]);
                     continue;
@@ -319,17 +287,13 @@ impl ServiceDuty {
             let provider = provider(&request).map_err(named)?;
             match work.goal {
                 ServiceGoal::Present => {
-                    let mut result = with_timeout(provider.create(request))
-                        .await
-                        .map_err(named)?;
+                    let mut result = with_timeout(provider.create(request)).await.map_err(named)?;
                     if has_secrets {
                         seal(&mut result, sealer);
                     }
                     credentials.extend([with_provider(service, result)]);
                 }
-                ServiceGoal::Absent => with_timeout(provider.remove(request))
-                    .await
-                    .map_err(named)?,
+                ServiceGoal::Absent => with_timeout(provider.remove(request)).await.map_err(named)?,
             }
         }
         Ok(credentials)
@@ -344,10 +308,7 @@ pub(super) struct TermProposer {
 }
 
 impl TermProposer {
-    pub(super) async fn propose(
-        &self,
-        command: Command,
-    ) -> Result<Result<Outcome, Rejection>, ProposeError> {
+    pub(super) async fn propose(&self, command: Command) -> Result<Result<Outcome, Rejection>, ProposeError> {
         self.proposer.propose_as_leader(self.term, command).await
     }
 }
@@ -365,11 +326,7 @@ fn unknown_credentials(work: &ServiceWork, credentials: &ServiceCredentials) -> 
             let parts = template.split('{').skip(1);
             let names = parts.filter_map(|part| Some(part.split_once('}')?.0));
             let unknown = names.filter(|name| !known.contains_key(*name));
-            let available = known
-                .keys()
-                .map(String::as_str)
-                .collect::<Vec<_>>()
-                .join(", ");
+            let available = known.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
             lines.extend(unknown.map(|name| {
                 let service = &service.name;
                 format!("notice: `{variable}` of service `{service}` has `{{{name}}}`, which is unknown and stays as it is; known are {available}\n")
@@ -380,15 +337,8 @@ fn unknown_credentials(work: &ServiceWork, credentials: &ServiceCredentials) -> 
 }
 
 pub(super) async fn with_timeout<T>(action: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let timed_out = |_| {
-        io::Error::new(
-            io::ErrorKind::TimedOut,
-            "its server does not answer in time",
-        )
-    };
-    tokio::time::timeout(TIMEOUT, action)
-        .await
-        .map_err(timed_out)?
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "its server does not answer in time");
+    tokio::time::timeout(TIMEOUT, action).await.map_err(timed_out)?
 }
 
 /// A copy of another application's credentials. Own networks do not trust the address in hand-written ones.

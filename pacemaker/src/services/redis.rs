@@ -21,14 +21,7 @@ use super::{CheckResult, CreateResult, Provider, ServiceRequest};
 pub(super) struct Redis;
 
 /// What an account may do with its keys. It must not see the names of others' keys.
-const ACL_RULES: [&str; 6] = [
-    "+@all",
-    "-@admin",
-    "-@dangerous",
-    "-scan",
-    "-randomkey",
-    "+info",
-];
+const ACL_RULES: [&str; 6] = ["+@all", "-@admin", "-@dangerous", "-scan", "-randomkey", "+info"];
 /// The account that every Redis has from the start.
 const DEFAULT: &str = "default";
 
@@ -48,10 +41,7 @@ impl Provider for Redis {
             } else {
                 let [keys, channels] = ['~', '&'].map(|sign| format!("{sign}{}:*", account.name));
                 let user = ["SETUSER", &account.login, "reset", "on", &password];
-                change_accounts(
-                    client,
-                    &[&user[..], &[&keys, &channels], &ACL_RULES].concat(),
-                )?;
+                change_accounts(client, &[&user[..], &[&keys, &channels], &ACL_RULES].concat())?;
             }
             Ok(credentials(account, is_managed))
         })
@@ -78,18 +68,13 @@ impl Provider for Redis {
             if !is_managed {
                 return delete_accounts(client, account.stale_logins());
             }
-            let [first, second] =
-                [&administrator, &account.password].map(|one| format!(">{}", one.reveal()));
+            let [first, second] = [&administrator, &account.password].map(|one| format!(">{}", one.reveal()));
             change_accounts(client, &["SETUSER", DEFAULT, "resetpass", &first, &second])
         })
         .await
     }
 
-    async fn export(
-        &self,
-        request: ServiceRequest,
-        data: Option<SideDatabase>,
-    ) -> io::Result<Content> {
+    async fn export(&self, request: ServiceRequest, data: Option<SideDatabase>) -> io::Result<Content> {
         Ok(spawn_writer(move |out| {
             let account = Account::for_request(&request)?;
             let (prefix, hidden) = match data {
@@ -102,27 +87,16 @@ impl Provider for Redis {
 
     async fn swap(&self, request: ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
         let prefix = prefix(&request)?;
-        run_blocking(request, move |client, account| {
-            beside::swap(client, account, &prefix, swap)
-        })
-        .await?;
+        run_blocking(request, move |client, account| beside::swap(client, account, &prefix, swap)).await?;
         // The size is known after the export.
         Ok(Some(0))
     }
 
     async fn discard(&self, request: ServiceRequest, data: SideDatabase) -> io::Result<()> {
-        run_blocking(request, move |client, account| {
-            beside::discard(client, account, data)
-        })
-        .await
+        run_blocking(request, move |client, account| beside::discard(client, account, data)).await
     }
 
-    async fn import(
-        &self,
-        request: ServiceRequest,
-        content: Content,
-        target: ImportTarget,
-    ) -> io::Result<()> {
+    async fn import(&self, request: ServiceRequest, content: Content, target: ImportTarget) -> io::Result<()> {
         spawn_reader(content, move |input| {
             let (prefix, mut client) = (prefix(&request)?, open_client(&request)?);
             let mut input = BufReader::new(input);
@@ -168,10 +142,7 @@ fn prefix(request: &ServiceRequest) -> io::Result<String> {
 }
 
 fn open_client(request: &ServiceRequest) -> io::Result<RespClient> {
-    RespClient::open(
-        request.offer()?,
-        request.administrators_password()?.reveal(),
-    )
+    RespClient::open(request.offer()?, request.administrators_password()?.reveal())
 }
 
 /// Talks to the server on a thread that may block.
@@ -190,9 +161,7 @@ async fn run_blocking<T: Send + 'static>(
 fn enable_value_checks(client: &mut RespClient) -> io::Result<()> {
     let checked = client.execute(&[b"CONFIG", b"SET", b"sanitize-dump-payload", b"clients"]);
     checked.map_err(|error| {
-        io::Error::other(format!(
-            "the server cannot check imported values, which needs Redis 6.2 or later ({error})"
-        ))
+        io::Error::other(format!("the server cannot check imported values, which needs Redis 6.2 or later ({error})"))
     })
 }
 
@@ -203,10 +172,7 @@ fn change_accounts(client: &mut RespClient, arguments: &[&str]) -> io::Result<()
     save_accounts(client)
 }
 
-fn delete_accounts(
-    client: &mut RespClient,
-    logins: impl IntoIterator<Item = String>,
-) -> io::Result<()> {
+fn delete_accounts(client: &mut RespClient, logins: impl IntoIterator<Item = String>) -> io::Result<()> {
     for login in logins {
         client.execute(&[b"ACL", b"DELUSER", login.as_bytes()])?;
     }
@@ -225,14 +191,7 @@ fn save_accounts(client: &mut RespClient) -> io::Result<()> {
 
 /// The credentials for an application: with the prefix of its keys, unless the whole server belongs to it.
 fn credentials(account: &Account, is_managed: bool) -> Map<String, Value> {
-    let Account {
-        name,
-        login,
-        password,
-        hostname,
-        port,
-        ..
-    } = account;
+    let Account { name, login, password, hostname, port, .. } = account;
     let (password, address) = (password.reveal(), account.address());
     let username = if is_managed { DEFAULT } else { login };
     let mut credentials = object(json!({

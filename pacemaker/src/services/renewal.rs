@@ -21,10 +21,7 @@ impl ServiceDuty {
             return AttemptOutcome::Done;
         }
         let rotate = None;
-        let command = Command::RenewServices(RenewServices {
-            application,
-            rotate,
-        });
+        let command = Command::RenewServices(RenewServices { application, rotate });
         match self.proposer.propose(command).await {
             Ok(Ok(_)) => {
                 tracing::info!(%application, "giving an application the new addresses of its servers");
@@ -42,10 +39,6 @@ impl ServiceDuty {
             (!is_busy).then_some(())
         };
         replica.wait_for(is_idle).await;
-        if replica.read(is_stale) {
-            AttemptOutcome::RetryAfter(DELAY)
-        } else {
-            AttemptOutcome::Done
-        }
+        if replica.read(is_stale) { AttemptOutcome::RetryAfter(DELAY) } else { AttemptOutcome::Done }
     }
 }

@@ -62,9 +62,7 @@ impl ManagedService<'_> {
     /// Like `running`, but creates the server if there is none. While it is not running, the error says why.
     pub(super) async fn find(&self, kind: &Server, proposer: &TermProposer) -> io::Result<Offer> {
         let reason = match self.running(kind) {
-            Ok(_) if self.lacks_gate(kind).await => {
-                "its server is restarting for the standby".to_owned()
-            }
+            Ok(_) if self.lacks_gate(kind).await => "its server is restarting for the standby".to_owned(),
             Ok(offer) => return Ok(offer),
             Err(ServerState::Waiting(reason)) => reason,
             Err(ServerState::Absent | ServerState::Running { .. }) => {
@@ -85,10 +83,8 @@ impl ManagedService<'_> {
         if self.server_state() == ServerState::Absent {
             return Ok(());
         }
-        let command = Command::RemoveServer(RemoveServer {
-            application: self.owner,
-            service: self.service.name.clone(),
-        });
+        let command =
+            Command::RemoveServer(RemoveServer { application: self.owner, service: self.service.name.clone() });
         propose(proposer, command).await?;
         Err(io::Error::other("its server is being deleted"))
     }
@@ -96,21 +92,13 @@ impl ManagedService<'_> {
     /// True if a standby is about to be added, and the supervisor does not have the server's port yet.
     async fn lacks_gate(&self, kind: &Server) -> bool {
         let is_adding = server(POSTGRES).is_some_and(|postgres| postgres.runtime == kind.runtime)
-            && self
-                .replica
-                .read(|state| state.is_adding_standby(self.owner, &self.service.name));
-        let (true, ServerState::Running { address, port }) = (is_adding, self.server_state())
-        else {
+            && self.replica.read(|state| state.is_adding_standby(self.owner, &self.service.name));
+        let (true, ServerState::Running { address, port }) = (is_adding, self.server_state()) else {
             return false;
         };
-        let request = SupervisorRequest::Instruct {
-            role: None,
-            predecessor_has_stopped: false,
-        };
+        let request = SupervisorRequest::Instruct { role: None, predecessor_has_stopped: false };
         let password = password(self.sealer, self.owner, &self.service.name);
-        call::<ServerStatus>((address, port).into(), &password, &request, RESPONSE_LIMIT)
-            .await
-            .is_err()
+        call::<ServerStatus>((address, port).into(), &password, &request, RESPONSE_LIMIT).await.is_err()
     }
 
     fn server_state(&self) -> ServerState {
@@ -120,9 +108,7 @@ impl ManagedService<'_> {
 
     async fn create(&self, proposer: &TermProposer) -> io::Result<()> {
         let now = self.replica.now();
-        let tool = self
-            .replica
-            .read(|state| state.tool_for_server(self.owner, self.service, now));
+        let tool = self.replica.read(|state| state.tool_for_server(self.owner, self.service, now));
         let command = Command::MakeServer(MakeServer {
             application: self.owner,
             service: self.service.name.clone(),
@@ -135,9 +121,7 @@ impl ManagedService<'_> {
     }
 
     fn password(&self) -> String {
-        password(self.sealer, self.owner, &self.service.name)
-            .reveal()
-            .to_owned()
+        password(self.sealer, self.owner, &self.service.name).reveal().to_owned()
     }
 }
 

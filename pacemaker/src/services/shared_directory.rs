@@ -49,14 +49,7 @@ pub(super) async fn remove(request: &ServiceRequest) -> io::Result<()> {
         check_local_mount(&storage)?;
         remove_if_present(&folder)?;
         match folder.parent().map_or(Ok(()), fs::remove_dir) {
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotFound
-                ) =>
-            {
-                Ok(())
-            }
+            Err(error) if matches!(error.kind(), io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::NotFound) => Ok(()),
             removed => removed,
         }
     })
@@ -79,12 +72,8 @@ fn open(storage: &SharedStorage) -> io::Result<()> {
         let next = "the storage must be writable for the agent's user (NFS: export it with `no_root_squash`)";
         io::Error::new(kind, format!("{reason}: {next}"))
     };
-    create_private_directory(&folder).map_err(|error| {
-        refused(
-            error.kind(),
-            format!("could not create {}: {error}", folder.display()),
-        )
-    })?;
+    create_private_directory(&folder)
+        .map_err(|error| refused(error.kind(), format!("could not create {}: {error}", folder.display())))?;
     let owner = fs::metadata(&folder)?.uid();
     if owner != geteuid().as_raw() {
         let reason = format!("{} belongs to user {owner}", folder.display());
@@ -95,9 +84,7 @@ fn open(storage: &SharedStorage) -> io::Result<()> {
 
 fn check_local_mount(storage: &SharedStorage) -> io::Result<()> {
     check_mounted(storage.mount_point.as_ref()).map_err(|error| {
-        let reason = format!(
-            "{error}: mount the shared storage there on every node with a pacemaker or a heart"
-        );
+        let reason = format!("{error}: mount the shared storage there on every node with a pacemaker or a heart");
         io::Error::new(error.kind(), reason)
     })
 }

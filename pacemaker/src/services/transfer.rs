@@ -49,11 +49,7 @@ pub(crate) struct Transfer {
 
 impl Transfer {
     /// The transfer of a service that an application has, or that another application shares with it.
-    pub(crate) fn new(
-        application: ApplicationId,
-        service: &ServiceName,
-        context: &ClusterContext,
-    ) -> io::Result<Self> {
+    pub(crate) fn new(application: ApplicationId, service: &ServiceName, context: &ClusterContext) -> io::Result<Self> {
         let find = |state: &State, id: ApplicationId, name: &ServiceName| {
             let application = state.applications().get(&id)?;
             let mut services = application.services.iter();
@@ -147,9 +143,7 @@ impl Transfer {
 
     /// Creates an empty database for a dump that begins with `head`; none if data with this number is already loaded.
     pub(crate) async fn prepare(&self, number: u64, head: &str) -> io::Result<Option<String>> {
-        self.provider
-            .prepare(self.request.clone(), number, head)
-            .await
+        self.provider.prepare(self.request.clone(), number, head).await
     }
 
     /// Makes other data live, and keeps the previous data. Returns the size of that, if there was any.
@@ -164,9 +158,7 @@ impl Transfer {
 }
 
 /// Streams what a thread writes. If the thread fails, the stream ends with its error.
-pub(super) fn spawn_writer(
-    write: impl FnOnce(&mut Output) -> io::Result<()> + Send + 'static,
-) -> Content {
+pub(super) fn spawn_writer(write: impl FnOnce(&mut Output) -> io::Result<()> + Send + 'static) -> Content {
     let (reader, writer) = tokio::io::duplex(PIPE_BYTES);
     let written = spawn_blocking(move || {
         let mut out = BufWriter::new(SyncIoBridge::new(writer));

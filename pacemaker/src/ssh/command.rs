@@ -35,12 +35,7 @@ impl SessionCommand {
         let mut terminal = None;
         let line = loop {
             match channel.wait().await {
-                Some(ChannelMsg::RequestPty {
-                    term,
-                    col_width,
-                    row_height,
-                    ..
-                }) => {
+                Some(ChannelMsg::RequestPty { term, col_width, row_height, .. }) => {
                     let size = size(col_width, row_height);
                     terminal = Some(Terminal { kind: term, size });
                 }
@@ -52,22 +47,15 @@ impl SessionCommand {
                 None => return,
             }
         };
-        self.run(channel, ChannelKind::Session, (line, terminal))
-            .await;
+        self.run(channel, ChannelKind::Session, (line, terminal)).await;
     }
 
     /// Connects a forwarded port to the command that talks to its database.
     pub(super) async fn forward(self, channel: Channel<Msg>, line: String) {
-        self.run(channel, ChannelKind::Forwarded, (line, None))
-            .await;
+        self.run(channel, ChannelKind::Forwarded, (line, None)).await;
     }
 
-    async fn run(
-        self,
-        channel: Channel<Msg>,
-        kind: ChannelKind,
-        command: (String, Option<Terminal>),
-    ) {
+    async fn run(self, channel: Channel<Msg>, kind: ChannelKind, command: (String, Option<Terminal>)) {
         let (input, output) = channel.split();
         let closed = CancellationToken::new();
         let input = frames(input, closed.clone().drop_guard());
@@ -107,11 +95,7 @@ fn frames(input: ChannelReadHalf, closed: DropGuard) -> impl Stream<Item = Vec<u
             match input.wait().await? {
                 ChannelMsg::Data { data } => break frame(FrameKind::Input, &data),
                 ChannelMsg::Eof => break frame(FrameKind::InputEnd, &[]),
-                ChannelMsg::WindowChange {
-                    col_width,
-                    row_height,
-                    ..
-                } => {
+                ChannelMsg::WindowChange { col_width, row_height, .. } => {
                     let size = serde_json::to_vec(&size(col_width, row_height));
                     break frame(FrameKind::Size, &size.unwrap_or_default());
                 }
@@ -124,11 +108,7 @@ fn frames(input: ChannelReadHalf, closed: DropGuard) -> impl Stream<Item = Vec<u
 }
 
 /// Sends a task's output to the client, and returns how the task ended.
-async fn copy(
-    mut task: RunningTask,
-    output: &ChannelWriteHalf<Msg>,
-    kind: ChannelKind,
-) -> Result<RunEnd, Error> {
+async fn copy(mut task: RunningTask, output: &ChannelWriteHalf<Msg>, kind: ChannelKind) -> Result<RunEnd, Error> {
     loop {
         match task.next().await {
             TaskEvent::Output(bytes) => output.data_bytes(bytes).await?,
@@ -138,11 +118,7 @@ async fn copy(
     }
 }
 
-async fn finish(
-    output: &ChannelWriteHalf<Msg>,
-    kind: ChannelKind,
-    end: RunEnd,
-) -> Result<(), Error> {
+async fn finish(output: &ChannelWriteHalf<Msg>, kind: ChannelKind, end: RunEnd) -> Result<(), Error> {
     if let Some(reason) = end.message {
         let text = format!("error: could not run the command\r\n  why: {reason}\r\n");
         send_error(output, kind, text.into_bytes()).await?;
@@ -154,11 +130,7 @@ async fn finish(
     output.close().await
 }
 
-async fn send_error(
-    output: &ChannelWriteHalf<Msg>,
-    kind: ChannelKind,
-    text: Vec<u8>,
-) -> Result<(), Error> {
+async fn send_error(output: &ChannelWriteHalf<Msg>, kind: ChannelKind, text: Vec<u8>) -> Result<(), Error> {
     if kind == ChannelKind::Session {
         return output.extended_data_bytes(STDERR, text).await;
     }
@@ -168,8 +140,5 @@ async fn send_error(
 }
 
 fn size(columns: u32, rows: u32) -> TerminalSize {
-    TerminalSize {
-        rows: u16::try_from(rows).unwrap_or(u16::MAX),
-        columns: u16::try_from(columns).unwrap_or(u16::MAX),
-    }
+    TerminalSize { rows: u16::try_from(rows).unwrap_or(u16::MAX), columns: u16::try_from(columns).unwrap_or(u16::MAX) }
 }

@@ -9,9 +9,7 @@ use common::secret::Secret;
 use common::user::UserName;
 use pacemaker_core::users::Rights;
 use russh::keys::PublicKey;
-use russh::server::{
-    Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Session, VerifiedPublicKey, start_stream,
-};
+use russh::server::{Auth, ChannelOpenHandle, Handler, Msg, PublicKeyOffer, Session, VerifiedPublicKey, start_stream};
 use russh::{Channel, ChannelId, ChannelOpenFailure, Error, Pty};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -36,26 +34,16 @@ pub(super) struct SshUser {
 }
 
 /// Serves a connection until it ends, or its user loses the key or a role.
-pub(super) async fn serve(
-    server: Arc<SshServer>,
-    stream: TcpStream,
-    client: SocketAddr,
-) -> Result<(), Error> {
+pub(super) async fn serve(server: Arc<SshServer>, stream: TcpStream, client: SocketAddr) -> Result<(), Error> {
     stream.set_nodelay(true)?;
     let user: Arc<OnceLock<Arc<SshUser>>> = Arc::default();
-    let connection = SshConnection {
-        server: Arc::clone(&server),
-        client,
-        user: Arc::clone(&user),
-        channels: JoinSet::new(),
-    };
+    let connection =
+        SshConnection { server: Arc::clone(&server), client, user: Arc::clone(&user), channels: JoinSet::new() };
     let handshake = start_stream(Arc::clone(&server.config), stream, connection);
     let (_, session) = timeout(HANDSHAKE_TIMEOUT, handshake).await??;
     let deadline = Instant::now() + LOGIN_TIMEOUT;
     let is_authorized = || match user.get() {
-        Some(user) => server
-            .rights_of(&user.token)
-            .is_some_and(|now| now.includes(&user.rights)),
+        Some(user) => server.rights_of(&user.token).is_some_and(|now| now.includes(&user.rights)),
         None => Instant::now() < deadline,
     };
     let access_check = async {
@@ -78,15 +66,9 @@ impl SshServer {
 
     fn user_of(&self, key: &PublicKey) -> Option<SshUser> {
         let fingerprint = keys::fingerprint(key);
-        let key = self
-            .context
-            .read(|state| state.ssh_key(&fingerprint).cloned())?;
+        let key = self.context.read(|state| state.ssh_key(&fingerprint).cloned())?;
         let token = keys::token(&self.context.sealer, &fingerprint, key.created);
-        Some(SshUser {
-            name: key.person,
-            rights: self.rights_of(&token)?,
-            token,
-        })
+        Some(SshUser { name: key.person, rights: self.rights_of(&token)?, token })
     }
 }
 
@@ -112,11 +94,7 @@ impl SshConnection {
 impl Handler for SshConnection {
     type Error = Error;
 
-    async fn auth_publickey_offered(
-        &mut self,
-        _: &str,
-        offer: PublicKeyOffer<'_>,
-    ) -> Result<Auth, Error> {
+    async fn auth_publickey_offered(&mut self, _: &str, offer: PublicKeyOffer<'_>) -> Result<Auth, Error> {
         let user = self.server.user_of(offer.public_key);
         Ok(user.map_or_else(Auth::reject, |_| Auth::Accept))
     }
@@ -127,11 +105,7 @@ impl Handler for SshConnection {
         };
         tracing::info!(user = %user.name, client = %self.client, "a user logged in over SSH");
         let is_first = self.user.set(Arc::new(user)).is_ok();
-        Ok(if is_first {
-            Auth::Accept
-        } else {
-            Auth::reject()
-        })
+        Ok(if is_first { Auth::Accept } else { Auth::reject() })
     }
 
     async fn channel_open_session(
@@ -158,21 +132,16 @@ impl Handler for SshConnection {
     ) -> Result<(), Error> {
         let command = self.command()?;
         let line = self.server.context.read(|state| {
-            let (workspace, application, service) =
-                state.forwarded_service(host, &command.user.rights)?;
+            let (workspace, application, service) = state.forwarded_service(host, &command.user.rights)?;
             let [workspace, application, service] =
                 [workspace.as_str(), application.as_str(), service.as_str()].map(quoted);
-            Some(format!(
-                "service connect --workspace={workspace} -- {application} {service}"
-            ))
+            Some(format!("service connect --workspace={workspace} -- {application} {service}"))
         });
         if let Some(line) = line {
             reply.accept().await;
             self.channels.spawn(command.forward(channel, line));
         } else {
-            reply
-                .reject(ChannelOpenFailure::AdministrativelyProhibited)
-                .await;
+            reply.reject(ChannelOpenFailure::AdministrativelyProhibited).await;
         }
         Ok(())
     }
@@ -191,29 +160,15 @@ impl Handler for SshConnection {
         session.channel_success(channel)
     }
 
-    async fn shell_request(
-        &mut self,
-        channel: ChannelId,
-        session: &mut Session,
-    ) -> Result<(), Error> {
+    async fn shell_request(&mut self, channel: ChannelId, session: &mut Session) -> Result<(), Error> {
         session.channel_success(channel)
     }
 
-    async fn exec_request(
-        &mut self,
-        channel: ChannelId,
-        _: &[u8],
-        session: &mut Session,
-    ) -> Result<(), Error> {
+    async fn exec_request(&mut self, channel: ChannelId, _: &[u8], session: &mut Session) -> Result<(), Error> {
         session.channel_success(channel)
     }
 
-    async fn subsystem_request(
-        &mut self,
-        channel: ChannelId,
-        _: &str,
-        session: &mut Session,
-    ) -> Result<(), Error> {
+    async fn subsystem_request(&mut self, channel: ChannelId, _: &str, session: &mut Session) -> Result<(), Error> {
         session.channel_failure(channel)
     }
 }

@@ -43,17 +43,10 @@ pub(super) fn fingerprint(key: &PublicKey) -> String {
 /// Reads a public key as OpenSSH or PuTTY saves it. An error never quotes the text, which may be a private key.
 pub(crate) fn read(text: &str) -> Result<UserKey, String> {
     if text.contains("PRIVATE KEY") || text.contains("PuTTY-User-Key-File") {
-        return Err(
-            "this is a private key: add the public one, whose file ends with `.pub`".to_owned(),
-        );
+        return Err("this is a private key: add the public one, whose file ends with `.pub`".to_owned());
     }
-    let lines = text
-        .trim_start_matches('\u{feff}')
-        .split(['\r', '\n'])
-        .map(str::trim);
-    let lines: Vec<&str> = lines
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .collect();
+    let lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim);
+    let lines: Vec<&str> = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     let (data, comment) = match lines[..] {
         [first, ref rest @ .., _] if first.starts_with("---- BEGIN") => from_rfc_4716(rest),
         [line] => {
@@ -65,13 +58,9 @@ pub(crate) fn read(text: &str) -> Result<UserKey, String> {
     };
     let key = STANDARD.decode(data).ok();
     let key = key.and_then(|bytes| PublicKey::from_bytes(&bytes).ok());
-    let key =
-        key.ok_or("this is not a public SSH key, such as `ssh-ed25519 AAAA… laura@laptop`")?;
+    let key = key.ok_or("this is not a public SSH key, such as `ssh-ed25519 AAAA… laura@laptop`")?;
     match key.key_data() {
-        KeyData::Ed25519(_)
-        | KeyData::Ecdsa(_)
-        | KeyData::SkEd25519(_)
-        | KeyData::SkEcdsaSha2NistP256(_) => {}
+        KeyData::Ed25519(_) | KeyData::Ecdsa(_) | KeyData::SkEd25519(_) | KeyData::SkEcdsaSha2NistP256(_) => {}
         KeyData::Rsa(rsa) if rsa.key_size() >= RSA_MIN_BITS => {}
         _ => {
             return Err(format!(
@@ -82,11 +71,7 @@ pub(crate) fn read(text: &str) -> Result<UserKey, String> {
     let name = comment.chars().filter(|one| !one.is_control());
     let name: String = name.take(NAME_MAX_CHARACTERS).collect();
     Ok(UserKey {
-        name: if name.is_empty() {
-            key.algorithm().to_string()
-        } else {
-            name
-        },
+        name: if name.is_empty() { key.algorithm().to_string() } else { name },
         fingerprint: fingerprint(&key),
     })
 }
@@ -95,9 +80,7 @@ pub(crate) fn read(text: &str) -> Result<UserKey, String> {
 fn from_rfc_4716(lines: &[&str]) -> (String, String) {
     let unfolded = lines.join("\n").replace("\\\n", "");
     let data = unfolded.lines().filter(|line| !line.contains(':'));
-    let comment = unfolded
-        .lines()
-        .find_map(|line| line.strip_prefix("Comment:"));
+    let comment = unfolded.lines().find_map(|line| line.strip_prefix("Comment:"));
     let comment = comment.unwrap_or_default().trim().trim_matches('"');
     (data.collect(), comment.to_owned())
 }
@@ -111,10 +94,7 @@ mod tests {
         let key = host_key(&Sealer::new("any")).public_key().clone();
         let data = STANDARD.encode(key.to_bytes().unwrap());
         let (front, back) = data.split_at(30);
-        let expected = UserKey {
-            name: "laura at home".to_owned(),
-            fingerprint: fingerprint(&key),
-        };
+        let expected = UserKey { name: "laura at home".to_owned(), fingerprint: fingerprint(&key) };
 
         for text in [
             format!("ssh-ed25519 {data} laura at home\n"),
@@ -125,22 +105,13 @@ mod tests {
         ] {
             assert_eq!(read(&text).as_ref(), Ok(&expected), "{text}");
         }
-        assert_eq!(
-            read(&format!("ssh-ed25519 {data}")).unwrap().name,
-            "ssh-ed25519"
-        );
+        assert_eq!(read(&format!("ssh-ed25519 {data}")).unwrap().name, "ssh-ed25519");
         for (text, reason) in [
             ("-----BEGIN OPENSSH PRIVATE KEY-----\nabc", "private key"),
-            (
-                &format!("ssh-ed25519 {data}\nssh-ed25519 {data}"),
-                "one key",
-            ),
+            (&format!("ssh-ed25519 {data}\nssh-ed25519 {data}"), "one key"),
             (&format!("ssh-ed25519 {front}"), "not a public SSH key"),
             // Its restrictions would be lost.
-            (
-                &format!("restrict ssh-ed25519 {data}"),
-                "not a public SSH key",
-            ),
+            (&format!("restrict ssh-ed25519 {data}"), "not a public SSH key"),
         ] {
             assert!(read(text).unwrap_err().contains(reason), "{text}");
         }

@@ -60,11 +60,7 @@ pub(crate) struct Blobs {
 
 impl Blobs {
     /// Opens the stores in the pacemaker's directory. Blocks.
-    pub(crate) fn open(
-        directory: &Path,
-        peers: &Pacemakers,
-        metrics: &Metrics,
-    ) -> io::Result<Self> {
+    pub(crate) fn open(directory: &Path, peers: &Pacemakers, metrics: &Metrics) -> io::Result<Self> {
         Ok(Self {
             packages: Packages::open(directory, peers, metrics)?,
             job_logs: JobLogs::open(directory, peers.clone())?,
@@ -74,12 +70,7 @@ impl Blobs {
 
     /// Keeps the files complete and undamaged, deletes those that are not needed, and wakes the readers of a log when
     /// it ends. Runs until `shutdown`.
-    pub(crate) async fn run(
-        self,
-        replica: Arc<Replica>,
-        proposer: Proposer,
-        shutdown: CancellationToken,
-    ) {
+    pub(crate) async fn run(self, replica: Arc<Replica>, proposer: Proposer, shutdown: CancellationToken) {
         let upkeep = async {
             tokio::join!(
                 self.packages.fetches.run(&replica),
@@ -128,13 +119,9 @@ impl Blobs {
     /// Deletes files that the state does not name, and the oldest if there are too many. Blocks.
     fn remove_unreferenced(&self, replica: &Replica, is_settled: bool) {
         let collected = [
-            self.packages
-                .store
-                .collect(|digest| !is_settled || replica.read(|state| state.has_package(digest))),
-            self.job_logs
-                .collect(|job| !is_settled || replica.read(|state| state.job(job).is_some())),
-            self.cron_logs
-                .collect(|run| !is_settled || replica.read(|state| state.cron_run(run).is_some())),
+            self.packages.store.collect(|digest| !is_settled || replica.read(|state| state.has_package(digest))),
+            self.job_logs.collect(|job| !is_settled || replica.read(|state| state.job(job).is_some())),
+            self.cron_logs.collect(|run| !is_settled || replica.read(|state| state.cron_run(run).is_some())),
         ];
         for error in collected.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "could not search a directory for files to delete");

@@ -33,12 +33,7 @@ pub(crate) struct InstanceLogs {
 }
 
 impl InstanceLogs {
-    pub(crate) fn new(
-        data_dir: &Path,
-        replica: &Arc<Replica>,
-        nodes: &NodeRequests,
-        pacemakers: &Pacemakers,
-    ) -> Self {
+    pub(crate) fn new(data_dir: &Path, replica: &Arc<Replica>, nodes: &NodeRequests, pacemakers: &Pacemakers) -> Self {
         Self {
             copies_dir: data_dir.join("log-copies"),
             replica: Arc::clone(replica),
@@ -48,18 +43,11 @@ impl InstanceLogs {
     }
 
     /// Searches this pacemaker's copies, and returns JSON lines.
-    pub(crate) fn search_copies(
-        &self,
-        request: NodeLogSearch,
-    ) -> impl Stream<Item = io::Result<Bytes>> + use<> {
+    pub(crate) fn search_copies(&self, request: NodeLogSearch) -> impl Stream<Item = io::Result<Bytes>> + use<> {
         let root = self.copies_dir.clone();
         logs::json_lines(move || {
             let mut copies_dir = StoredLog::for_application(&root, request.application)?;
-            copies_dir.retain(|copy| {
-                copy.owner
-                    .node
-                    .is_none_or(|node| !request.except.contains(&node))
-            });
+            copies_dir.retain(|copy| copy.owner.node.is_none_or(|node| !request.except.contains(&node)));
             logs::search(copies_dir, &request.search)
         })
     }

@@ -8,9 +8,7 @@ pub(crate) fn parse_endpoint(typed: &str) -> Result<String, &'static str> {
             && url.query().or_else(|| url.fragment()).is_none()
             && url.as_str().parse::<http::Uri>().is_ok()
     });
-    let url = url.ok_or(
-        "The endpoint is not a URL such as `https://s3.example.com` or `http://localhost:9000`.",
-    )?;
+    let url = url.ok_or("The endpoint is not a URL such as `https://s3.example.com` or `http://localhost:9000`.")?;
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
@@ -20,19 +18,9 @@ mod tests {
 
     #[test]
     fn an_endpoint_is_normalized_or_refused() {
-        assert_eq!(
-            parse_endpoint(" HTTP://Localhost:9000/\r").unwrap(),
-            "http://localhost:9000"
-        );
-        for typo in [
-            "localhost:9000",
-            "s3.example.com",
-            "https://",
-            "https://a b",
-            "http://me:pw@a",
-            "http://a?b",
-            "",
-        ] {
+        assert_eq!(parse_endpoint(" HTTP://Localhost:9000/\r").unwrap(), "http://localhost:9000");
+        for typo in ["localhost:9000", "s3.example.com", "https://", "https://a b", "http://me:pw@a", "http://a?b", ""]
+        {
             assert!(parse_endpoint(typo).is_err(), "{typo}");
         }
     }

@@ -15,9 +15,7 @@ async fn request_without_a_known_token_is_refused_everywhere() {
     let (_directory, pacemaker) = fresh().await;
 
     // One of these for each endpoint: too many wrong tokens would be refused for another reason.
-    let mut wrong = ["", "x", "administrator-token-0123456789abcdeF"]
-        .iter()
-        .cycle();
+    let mut wrong = ["", "x", "administrator-token-0123456789abcdeF"].iter().cycle();
     for (method, path) in operations(&pacemaker).await {
         if is_public(&method, &path) || method == Method::HEAD {
             continue;
@@ -33,14 +31,8 @@ async fn request_without_a_known_token_is_refused_everywhere() {
             continue;
         }
         assert_eq!(bare.headers()["www-authenticate"], "Bearer");
-        assert_eq!(
-            problem(bare).await,
-            (401, "unauthenticated".to_owned()),
-            "{path}"
-        );
-        let answer = http
-            .request(method, &url)
-            .bearer_auth(wrong.next().unwrap());
+        assert_eq!(problem(bare).await, (401, "unauthenticated".to_owned()), "{path}");
+        let answer = http.request(method, &url).bearer_auth(wrong.next().unwrap());
         assert_eq!(problem(answer.send().await.unwrap()).await.0, 401, "{path}");
     }
     let basic = pacemaker.url.clone() + "/v1/applications";
@@ -52,10 +44,7 @@ async fn request_without_a_known_token_is_refused_everywhere() {
 async fn large_report_in_which_every_instance_failed_is_accepted() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.node();
-    let node = client
-        .register_node(&description(&pacemaker.url))
-        .await
-        .unwrap();
+    let node = client.register_node(&description(&pacemaker.url)).await.unwrap();
     let failed = |id| InstanceReport {
         id: InstanceId(id),
         state: InstanceState::Failed,
@@ -110,14 +99,8 @@ async fn node_token_works_only_for_heart_and_router_endpoints() {
     ];
     // Where there are no certificates, a pacemaker is a node like others.
     // The endpoints of the account, its SSH keys and its approvals answer that a node has none.
-    let allowed_under = [
-        "/v1/approvals",
-        "/v1/approvers",
-        "/v1/packages/",
-        "/v1/replicas/",
-        "/v1/account",
-        "/v1/ssh-keys",
-    ];
+    let allowed_under =
+        ["/v1/approvals", "/v1/approvers", "/v1/packages/", "/v1/replicas/", "/v1/account", "/v1/ssh-keys"];
 
     for (method, path) in operations(&pacemaker).await {
         let operation = format!("{method} {path}");
@@ -146,16 +129,9 @@ async fn every_documented_operation_is_served_and_takes_no_other_method() {
         let answer = answer.query(&[("wait", "false")]).send().await.unwrap();
         if !answer.status().is_success() && method != Method::HEAD {
             let (_, code) = problem(answer).await;
-            assert!(
-                code != "path_not_found" && code != "method_not_allowed",
-                "{method} {path}: {code}"
-            );
+            assert!(code != "path_not_found" && code != "method_not_allowed", "{method} {path}: {code}");
         }
-        let odd = pacemaker
-            .request(Method::PATCH, &path)
-            .send()
-            .await
-            .unwrap();
+        let odd = pacemaker.request(Method::PATCH, &path).send().await.unwrap();
         assert_eq!(problem(odd).await, (405, "method_not_allowed".to_owned()));
     }
 }
@@ -180,8 +156,7 @@ async fn idempotency_key_is_documented_wherever_it_applies() {
         let keyed = pacemaker.request(method.clone(), &path);
         let keyed = keyed.header("idempotency-key", "k".repeat(129));
         let answer = keyed.send().await.unwrap();
-        let is_refused =
-            !answer.status().is_success() && problem(answer).await.1 == "idempotency_key_invalid";
+        let is_refused = !answer.status().is_success() && problem(answer).await.1 == "idempotency_key_invalid";
         assert_eq!(is_refused, takes_key(operation), "{method} {path}");
     }
 }
@@ -216,18 +191,10 @@ async fn path_traversal_in_an_id_is_rejected() {
         ] {
             let answer = raw_get(&pacemaker, &path).await;
             assert!(answer.starts_with("HTTP/1.1 404"), "{path}: {answer}");
-            assert!(
-                answer.contains("application/problem+json"),
-                "{path}: {answer}"
-            );
+            assert!(answer.contains("application/problem+json"), "{path}: {answer}");
         }
     }
-    for path in [
-        "/v1/jobs/../../etc/passwd",
-        "/v1/packages/../identity.json",
-        "//",
-        "/v1",
-    ] {
+    for path in ["/v1/jobs/../../etc/passwd", "/v1/packages/../identity.json", "//", "/v1"] {
         let answer = raw_get(&pacemaker, path).await;
         assert!(answer.starts_with("HTTP/1.1 404"), "{path}: {answer}");
     }
@@ -240,11 +207,7 @@ async fn invalid_bodies_and_queries_get_problem_responses() {
 
     let answer = post("/v1/workspaces").body("{}").send().await.unwrap();
     assert_eq!(problem(answer).await, (415, "media_type".to_owned()));
-    let answer = post("/v1/workspaces")
-        .json(&json!({"name": 1}))
-        .send()
-        .await
-        .unwrap();
+    let answer = post("/v1/workspaces").json(&json!({"name": 1})).send().await.unwrap();
     assert_eq!(problem(answer).await, (400, "body_invalid".to_owned()));
     let odd = json!({"name": "a", "stub": "a", "color": "red"});
     let answer = post("/v1/workspaces").json(&odd).send().await.unwrap();
@@ -256,11 +219,7 @@ async fn invalid_bodies_and_queries_get_problem_responses() {
     let huge = json!({"name": "a".repeat(3 * 1024 * 1024), "stub": "a"});
     let answer = post("/v1/workspaces").json(&huge).send().await.unwrap();
     assert_eq!(problem(answer).await, (413, "body_too_large".to_owned()));
-    let answer = pacemaker
-        .request(Method::GET, "/v1/jobs?limit=many")
-        .send()
-        .await
-        .unwrap();
+    let answer = pacemaker.request(Method::GET, "/v1/jobs?limit=many").send().await.unwrap();
     assert_eq!(problem(answer).await, (400, "query_invalid".to_owned()));
     for query in ["", "?job=1&application=1"] {
         let path = format!("/v1/why{query}");
@@ -268,23 +227,12 @@ async fn invalid_bodies_and_queries_get_problem_responses() {
         assert_eq!(problem(answer).await, (400, "query_invalid".to_owned()));
     }
     let keyed = post("/v1/workspaces").header("idempotency-key", "k".repeat(129));
-    let answer = keyed
-        .json(&json!({"name": "a", "stub": "a"}))
-        .send()
-        .await
-        .unwrap();
-    assert_eq!(
-        problem(answer).await,
-        (400, "idempotency_key_invalid".to_owned())
-    );
+    let answer = keyed.json(&json!({"name": "a", "stub": "a"})).send().await.unwrap();
+    assert_eq!(problem(answer).await, (400, "idempotency_key_invalid".to_owned()));
     let report = json!({"node": 77});
     let answer = post("/v1/reports").json(&report).send().await.unwrap();
     assert_eq!(problem(answer).await, (404, "node_not_found".to_owned()));
-    let answer = pacemaker
-        .request(Method::GET, "/v1/jobs/77/log")
-        .send()
-        .await
-        .unwrap();
+    let answer = pacemaker.request(Method::GET, "/v1/jobs/77/log").send().await.unwrap();
     assert_eq!(problem(answer).await, (404, "job_not_found".to_owned()));
 }
 
@@ -301,13 +249,8 @@ async fn workspace_is_made_once_per_key_and_once_per_stub() {
 
     assert_eq!(created, again);
     assert_eq!(refused.problem().unwrap().code, "workspace_exists");
-    let stubs: Vec<String> = client
-        .workspaces()
-        .await
-        .unwrap()
-        .iter()
-        .map(|workspace| workspace.stub.to_string())
-        .collect();
+    let stubs: Vec<String> =
+        client.workspaces().await.unwrap().iter().map(|workspace| workspace.stub.to_string()).collect();
     assert_eq!(stubs, ["default", "test"]);
 }
 
@@ -317,20 +260,14 @@ async fn metrics_and_health_need_no_token() {
     pacemaker.administrator().cluster().await.unwrap();
 
     let get = async |path: &str| {
-        let answer = reqwest::get(format!("{}{path}", pacemaker.url))
-            .await
-            .unwrap();
+        let answer = reqwest::get(format!("{}{path}", pacemaker.url)).await.unwrap();
         assert_eq!(answer.status(), 200);
         answer.text().await.unwrap()
     };
 
     assert_eq!(get("/healthz").await, "ok\n");
     let text = get("/metrics").await;
-    for name in [
-        "pm_pacemaker_raft_flush_seconds",
-        "pm_pacemaker_proposals_total",
-        "/v1/cluster",
-    ] {
+    for name in ["pm_pacemaker_raft_flush_seconds", "pm_pacemaker_proposals_total", "/v1/cluster"] {
         assert!(text.contains(name), "{name}: {text}");
     }
     assert_eq!(text.matches("# EOF").count(), 1);

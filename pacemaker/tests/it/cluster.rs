@@ -17,14 +17,8 @@ async fn any_pacemaker_accepts_writes_and_all_replicate_them() {
     for (member, pacemaker) in &group.running {
         let stub = format!("by-{member}");
         let client = pacemaker.administrator();
-        client
-            .create_workspace(&workspace(&stub), &stub)
-            .await
-            .unwrap();
-        assert!(
-            group.stubs(*member).await.contains(&stub),
-            "who wrote through {member} reads it there"
-        );
+        client.create_workspace(&workspace(&stub), &stub).await.unwrap();
+        assert!(group.stubs(*member).await.contains(&stub), "who wrote through {member} reads it there");
     }
 
     for member in 1..=3 {
@@ -41,19 +35,13 @@ async fn any_pacemaker_accepts_writes_and_all_replicate_them() {
 async fn writes_continue_when_the_leader_dies_and_it_catches_up_on_return() {
     let mut group = Group::with_voters(3).await;
     let client = group.client();
-    client
-        .create_workspace(&workspace("before"), "before")
-        .await
-        .unwrap();
+    client.create_workspace(&workspace("before"), "before").await.unwrap();
 
     let leader = group.leader().await;
     group.crash(leader);
     let client = group.client();
     eventually("a write is accepted", async || {
-        client
-            .create_workspace(&workspace("meanwhile"), "meanwhile")
-            .await
-            .ok()
+        client.create_workspace(&workspace("meanwhile"), "meanwhile").await.ok()
     })
     .await;
     group.start(leader).await;
@@ -89,24 +77,15 @@ async fn leader_without_a_majority_acknowledges_no_report() {
         group.crash(member);
     }
 
-    eventually("no report is acknowledged", async || {
-        report()
-            .await
-            .err()
-            .filter(|error| error.status() == Some(503))
-    })
-    .await;
+    eventually("no report is acknowledged", async || report().await.err().filter(|error| error.status() == Some(503)))
+        .await;
 }
 
 #[tokio::test]
 async fn member_with_a_corrupt_log_does_not_vote_and_the_others_continue() {
     let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
-    let damaged = *group
-        .running
-        .keys()
-        .find(|member| **member != leader)
-        .unwrap();
+    let damaged = *group.running.keys().find(|member| **member != leader).unwrap();
     group.write("before").await;
     let stopped = group.running.remove(&damaged).unwrap();
     stopped.stop().await.unwrap();

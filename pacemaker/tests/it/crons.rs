@@ -68,15 +68,7 @@ impl World {
         let receiver = Receiver::new();
         let node = node(&pacemaker.node(), &receiver, &pacemaker.url).await;
         let application = deploy(&client, &manifest(quantity, crons)).await;
-        Self {
-            directory,
-            pacemaker,
-            client,
-            receiver,
-            application,
-            wall,
-            _node: node,
-        }
+        Self { directory, pacemaker, client, receiver, application, wall, _node: node }
     }
 
     pub(crate) async fn deploy(&self, quantity: u32, crons: &str) {
@@ -97,18 +89,13 @@ impl World {
 
     /// Newest first.
     pub(crate) async fn runs(&self, cron: &str) -> Vec<CronRunView> {
-        let runs = self
-            .client
-            .cron_runs(self.application, Some(cron), None, 100);
+        let runs = self.client.cron_runs(self.application, Some(cron), None, 100);
         runs.await.unwrap()
     }
 
     /// Waits until its clock has passed `time`.
     pub(crate) async fn wait_until(&self, time: Timestamp) {
-        eventually("time has passed", async || {
-            (self.wall.now() > time).then_some(())
-        })
-        .await;
+        eventually("time has passed", async || (self.wall.now() > time).then_some(())).await;
     }
 
     /// The newest run of a cron in a state.
@@ -158,12 +145,8 @@ pub(crate) async fn deploy(client: &Client, manifest: &str) -> ApplicationId {
 
 /// `crons` is a YAML list in flow style, an item on each line.
 pub(crate) fn manifest(quantity: u32, crons: &str) -> String {
-    let crons: String = crons
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
-        .map(|line| format!("      - {line}\n"))
-        .collect();
+    let crons: String =
+        crons.lines().map(str::trim).filter(|line| !line.is_empty()).map(|line| format!("      - {line}\n")).collect();
     format!(
         "
 manifest:

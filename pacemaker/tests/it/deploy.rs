@@ -44,26 +44,10 @@ async fn deployment_completes_and_is_routed() {
     let views = client.applications(None, Some("hello")).await.unwrap();
     let [view] = &*views else { panic!("{views:?}") };
     assert_eq!(view.current.map(|version| version.0), Some(1));
-    assert!(
-        view.urls.iter().any(|url| url.contains("hello")),
-        "{:?}",
-        view.urls
-    );
-    let routes = client
-        .watch(&TABLE, (), WatchQuery::at_once())
-        .await
-        .unwrap()
-        .unwrap();
-    assert!(
-        routes
-            .routes
-            .values()
-            .any(|route| route.backends.len() == 2)
-    );
-    let query = ReasonQuery {
-        application: Some(view.id),
-        ..ReasonQuery::default()
-    };
+    assert!(view.urls.iter().any(|url| url.contains("hello")), "{:?}", view.urls);
+    let routes = client.watch(&TABLE, (), WatchQuery::at_once()).await.unwrap().unwrap();
+    assert!(routes.routes.values().any(|route| route.backends.len() == 2));
+    let query = ReasonQuery { application: Some(view.id), ..ReasonQuery::default() };
     let reason = client.get(&EXPLAIN, (), &query).await.unwrap();
     assert!(!reason.summary.is_empty());
 }
@@ -95,9 +79,7 @@ async fn secrets_are_visible_to_nodes_but_not_to_administrators() {
     let key = |assignment: &Assignment| assignment.instances[0].env["API_KEY"].clone();
     assert_eq!(key(&for_node.unwrap().unwrap()), "open sesame");
     assert_eq!(key(&for_users.unwrap().unwrap()), MASK);
-    let authority = AuthorityRequest {
-        authority: Some(NewAuthority::Cluster {}),
-    };
+    let authority = AuthorityRequest { authority: Some(NewAuthority::Cluster {}) };
     let set = client.change(&SET_AUTHORITY, (), &authority, None);
     set.await.unwrap();
     let query = WatchQuery::after(Generation(0));
@@ -116,10 +98,7 @@ async fn second_release_takes_over_and_rollback_restores_the_first() {
     assert_eq!(second.state, JobState::Succeeded, "{second:?}");
     assert_eq!(current(&client, &first).await, Some(2));
 
-    let started = client
-        .change(&ROLLBACK, first.application, &(), Some("key-1"))
-        .await
-        .unwrap();
+    let started = client.change(&ROLLBACK, first.application, &(), Some("key-1")).await.unwrap();
     let rollback = wait_for_job(&client, started.job).await;
     assert_eq!(rollback.state, JobState::Succeeded, "{rollback:?}");
     assert_eq!(current(&client, &first).await, Some(1));
@@ -186,32 +165,23 @@ async fn same_idempotency_key_deploys_once() {
     if let Ok(other) = other {
         assert_ne!(once.job, other.job);
     }
-    assert_eq!(
-        wait_for_job(&client, once.job).await.state,
-        JobState::Succeeded
-    );
+    assert_eq!(wait_for_job(&client, once.job).await.state, JobState::Succeeded);
 }
 
 #[tokio::test]
-async fn confirmed_deployment_is_refused_once_its_comparison_is_stale_and_its_job_keeps_the_story()
-{
+async fn confirmed_deployment_is_refused_once_its_comparison_is_stale_and_its_job_keeps_the_story() {
     let (_directory, pacemaker) = fresh().await;
     let client = pacemaker.administrator();
     let _node = FakeNode::start(&pacemaker.node(), &pacemaker.url).await;
     let mut request = request_for(upload(&client, b"second").await);
-    request.project.plan = vec![PlanItem::conclusion(
-        "Procfile:1",
-        "runs `serve --key=swordfish-42`",
-    )];
+    request.project.plan = vec![PlanItem::conclusion("Procfile:1", "runs `serve --key=swordfish-42`")];
     request.project.imports.push(SettingChange {
         name: "API_KEY".parse().unwrap(),
         instance_type: None,
         value: Some(Secret::new("swordfish-42".to_owned())),
         is_secret: true,
     });
-    let dry_run = async |request: &DeployRequest| {
-        client.dry_run(&DEPLOY, DEPLOY.path, request).await.unwrap()
-    };
+    let dry_run = async |request: &DeployRequest| client.dry_run(&DEPLOY, DEPLOY.path, request).await.unwrap();
     request.confirms = dry_run(&request).await.id;
     deploy(&client, b"first").await;
 
@@ -225,20 +195,9 @@ async fn confirmed_deployment_is_refused_once_its_comparison_is_stale_and_its_jo
     assert_eq!(stale.problem().unwrap().code, ProblemCode::ComparisonStale);
     assert_eq!((started.version.0, repeated.job), (2, started.job));
     let story = client.job(started.job).await.unwrap().story;
-    assert_eq!(
-        (&story.plan, &story.comparison),
-        (&fresh.plan, &fresh.comparison)
-    );
-    assert_eq!(
-        story.plan[0].to_string(),
-        format!("Procfile:1: runs `serve --key={MASK}`")
-    );
-    assert!(
-        story
-            .comparison
-            .iter()
-            .any(|effect| effect.name == "API_KEY")
-    );
+    assert_eq!((&story.plan, &story.comparison), (&fresh.plan, &fresh.comparison));
+    assert_eq!(story.plan[0].to_string(), format!("Procfile:1: runs `serve --key={MASK}`"));
+    assert!(story.comparison.iter().any(|effect| effect.name == "API_KEY"));
 }
 
 /// The plain request to deploy [`MANIFEST`].
@@ -263,14 +222,8 @@ pub(crate) fn request_for(source: Digest) -> DeployRequest {
 pub(crate) async fn upload(client: &Client, content: &[u8]) -> Digest {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), content).unwrap();
-    let package = PackageReference {
-        digest: Digest::of(content),
-        size: content.len() as u64,
-    };
-    client
-        .upload_package(&package, file.path(), &|_| ())
-        .await
-        .unwrap();
+    let package = PackageReference { digest: Digest::of(content), size: content.len() as u64 };
+    client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
     package.digest
 }
 
@@ -307,10 +260,8 @@ pub(crate) async fn wait_for_job(client: &Client, job: common::id::JobId) -> Job
 }
 
 async fn current(client: &Client, job: &Job) -> Option<u64> {
-    eventually("the application is there", async || {
-        client.application(job.application).await.ok()
-    })
-    .await
-    .current
-    .map(|version| version.0)
+    eventually("the application is there", async || client.application(job.application).await.ok())
+        .await
+        .current
+        .map(|version| version.0)
 }

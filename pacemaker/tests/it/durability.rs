@@ -27,11 +27,7 @@ async fn everything_acknowledged_to_many_writers_survives_a_crash() {
         writers.spawn(async move {
             for round in 0..5 {
                 let stub = format!("w{writer}-{round}");
-                if client
-                    .create_workspace(&workspace(&stub), &stub)
-                    .await
-                    .is_ok()
-                {
+                if client.create_workspace(&workspace(&stub), &stub).await.is_ok() {
                     sender.send(stub).unwrap();
                 }
             }
@@ -67,20 +63,12 @@ async fn everything_acknowledged_to_many_writers_survives_a_crash() {
 #[tokio::test]
 async fn idempotency_key_survives_a_crash() {
     let (directory, pacemaker) = fresh().await;
-    let created = pacemaker
-        .administrator()
-        .create_workspace(&workspace("once"), "key")
-        .await
-        .unwrap();
+    let created = pacemaker.administrator().create_workspace(&workspace("once"), "key").await.unwrap();
     let cluster = pacemaker.administrator().cluster().await.unwrap();
     pacemaker.crash();
 
     let pacemaker = Pacemaker::start(directory.path()).await;
-    let again = pacemaker
-        .administrator()
-        .create_workspace(&workspace("once"), "key")
-        .await
-        .unwrap();
+    let again = pacemaker.administrator().create_workspace(&workspace("once"), "key").await.unwrap();
 
     assert_eq!(created, again);
     let after = pacemaker.administrator().cluster().await.unwrap();
@@ -143,10 +131,7 @@ async fn full_disk_makes_the_pacemaker_read_only_until_space_is_freed() {
     assert!(stubs.iter().any(|found| found.stub.to_string() == "before"));
 
     fs::remove_file(&filler).unwrap();
-    eventually("writes are taken again", async || {
-        create("after").await.ok()
-    })
-    .await;
+    eventually("writes are taken again", async || create("after").await.ok()).await;
 }
 
 async fn start(directory: &std::path::Path) -> Result<(), pacemaker::Error> {

@@ -32,10 +32,7 @@ async fn leader_whose_process_exits_is_replaced_immediately() {
         let (_, survivor) = group.running.iter().next().unwrap();
         let client = survivor.administrator();
         let stub = format!("round-{round}");
-        eventually("a write is accepted", async || {
-            client.create_workspace(&workspace(&stub), &stub).await.ok()
-        })
-        .await;
+        eventually("a write is accepted", async || client.create_workspace(&workspace(&stub), &stub).await.ok()).await;
         times.push(started.elapsed());
         group.start(leader).await;
         group.running[&leader].ready().await;
@@ -54,10 +51,7 @@ async fn graceful_leader_shutdown_fails_no_write() {
         let mut count = 0;
         while !done_flag.load(Ordering::Relaxed) || count == 0 {
             let stub = format!("write-{count}");
-            client
-                .create_workspace(&workspace(&stub), &stub)
-                .await
-                .unwrap();
+            client.create_workspace(&workspace(&stub), &stub).await.unwrap();
             count += 1;
         }
         count
@@ -72,10 +66,7 @@ async fn graceful_leader_shutdown_fails_no_write() {
     let (survivor, _) = group.running.iter().next().unwrap();
     let stubs = group.stubs(*survivor).await;
     for number in 0..count {
-        assert!(
-            stubs.contains(&format!("write-{number}")),
-            "{number} is lost"
-        );
+        assert!(stubs.contains(&format!("write-{number}")), "{number} is lost");
     }
 }
 
@@ -83,11 +74,7 @@ async fn graceful_leader_shutdown_fails_no_write() {
 async fn member_that_was_offline_for_long_catches_up_from_a_snapshot() {
     let mut group = Group::with_voters(3).await;
     let leader = group.leader().await;
-    let offline = *group
-        .running
-        .keys()
-        .find(|member| **member != leader)
-        .unwrap();
+    let offline = *group.running.keys().find(|member| **member != leader).unwrap();
     group.write("taken").await;
     group.crash(offline);
 

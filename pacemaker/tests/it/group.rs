@@ -23,11 +23,8 @@ pub(crate) struct Group {
 impl Group {
     /// A cluster of one, whose pacemaker has registered as node 1.
     pub(crate) async fn bootstrap() -> Self {
-        let mut group = Self {
-            directory: tempfile::tempdir().unwrap(),
-            addresses: BTreeMap::new(),
-            running: BTreeMap::new(),
-        };
+        let mut group =
+            Self { directory: tempfile::tempdir().unwrap(), addresses: BTreeMap::new(), running: BTreeMap::new() };
         group.start(1).await;
         group.register(1).await;
         group
@@ -79,10 +76,7 @@ impl Group {
             builds: common::node::BuildCapacity::default(),
         };
         let client = self.client_with(NODE);
-        let node = eventually("the node is registered", async || {
-            client.register_node(&description).await.ok()
-        })
-        .await;
+        let node = eventually("the node is registered", async || client.register_node(&description).await.ok()).await;
         assert_eq!(node, NodeId(member));
     }
 
@@ -109,11 +103,7 @@ impl Group {
     }
 
     fn client_with(&self, token: &str) -> Client {
-        let urls: Vec<String> = self
-            .running
-            .values()
-            .map(|pacemaker| pacemaker.url.clone())
-            .collect();
+        let urls: Vec<String> = self.running.values().map(|pacemaker| pacemaker.url.clone()).collect();
         Client::new(&urls, token).unwrap()
     }
 
@@ -154,10 +144,7 @@ impl Group {
     /// Makes a workspace through anyone, as often as it takes.
     pub(crate) async fn write(&self, stub: &str) {
         let client = self.client();
-        eventually("a write is accepted", async || {
-            client.create_workspace(&workspace(stub), stub).await.ok()
-        })
-        .await;
+        eventually("a write is accepted", async || client.create_workspace(&workspace(stub), stub).await.ok()).await;
     }
 
     /// Waits until a member has a workspace.
@@ -174,9 +161,7 @@ impl Group {
         let client = self.running[&member].administrator();
         eventually("the workspaces are listed", async || {
             let workspaces = client.workspaces().await.ok()?;
-            let stubs = workspaces
-                .iter()
-                .map(|workspace| workspace.stub.to_string());
+            let stubs = workspaces.iter().map(|workspace| workspace.stub.to_string());
             Some(stubs.collect())
         })
         .await
@@ -184,9 +169,5 @@ impl Group {
 }
 
 pub(crate) fn workspace(stub: &str) -> CreateWorkspace {
-    CreateWorkspace {
-        name: stub.to_owned(),
-        stub: WorkspaceStub::parse(stub).unwrap(),
-        tags: BTreeMap::new(),
-    }
+    CreateWorkspace { name: stub.to_owned(), stub: WorkspaceStub::parse(stub).unwrap(), tags: BTreeMap::new() }
 }

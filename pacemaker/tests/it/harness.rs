@@ -52,24 +52,14 @@ impl Pacemaker {
         .await;
         let address = listener.local_addr().unwrap();
         config.advertise = address.to_string();
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_all()
-            .build()
-            .unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let shutdown = CancellationToken::new();
         let stop = shutdown.clone();
         let running = runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).unwrap();
             pacemaker::run(config, listener, stop).await
         });
-        Self {
-            url: format!("http://{address}"),
-            address,
-            runtime: Some(runtime),
-            running: Some(running),
-            shutdown,
-        }
+        Self { url: format!("http://{address}"), address, runtime: Some(runtime), running: Some(running), shutdown }
     }
 
     pub(crate) async fn ready(&self) {
@@ -107,9 +97,7 @@ impl Pacemaker {
 
     /// A request of the administrator; `path` is sent as it is.
     pub(crate) fn request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
-        reqwest::Client::new()
-            .request(method, format!("{}{path}", self.url))
-            .bearer_auth(ADMINISTRATOR)
+        reqwest::Client::new().request(method, format!("{}{path}", self.url)).bearer_auth(ADMINISTRATOR)
     }
 }
 
@@ -156,10 +144,7 @@ pub(crate) async fn fresh() -> (TempDir, Pacemaker) {
 /// Status and code of an error answer, which must be a problem document.
 pub(crate) async fn problem(answer: reqwest::Response) -> (u16, String) {
     let status = answer.status().as_u16();
-    let content_type = answer.headers()["content-type"]
-        .to_str()
-        .unwrap()
-        .to_owned();
+    let content_type = answer.headers()["content-type"].to_str().unwrap().to_owned();
     let text = answer.text().await.unwrap();
     assert_eq!(content_type, "application/problem+json", "{status} {text}");
     let problem: Value = serde_json::from_str(&text).unwrap();
@@ -179,10 +164,7 @@ pub(crate) async fn eventually<T, Looking: Future<Output = Option<T>>>(
         if let Some(seen) = poll().await {
             return seen;
         }
-        assert!(
-            tokio::time::Instant::now() < deadline,
-            "not in time: {level}"
-        );
+        assert!(tokio::time::Instant::now() < deadline, "not in time: {level}");
         // A slow check must not be followed by the next one immediately.
         interval.reset();
         interval.tick().await;

@@ -21,9 +21,7 @@ async fn chunk_sent_to_any_pacemaker_is_readable_from_all() {
     let mut followers = Vec::new();
     for pacemaker in group.running.values() {
         let client = pacemaker.administrator();
-        followers.push(tokio::spawn(async move {
-            client.job_log(job, 0, true).await.unwrap()
-        }));
+        followers.push(tokio::spawn(async move { client.job_log(job, 0, true).await.unwrap() }));
     }
 
     let mut length = 0;
@@ -132,11 +130,7 @@ async fn job(group: &Group) -> JobId {
 }
 
 fn builder(group: &Group) -> Client {
-    let urls: Vec<String> = group
-        .running
-        .values()
-        .map(|pacemaker| pacemaker.url.clone())
-        .collect();
+    let urls: Vec<String> = group.running.values().map(|pacemaker| pacemaker.url.clone()).collect();
     Client::new(&urls, NODE).unwrap()
 }
 

@@ -43,23 +43,11 @@ async fn group_goes_from_one_to_three_to_five_and_back_while_members_die() {
     let remaining: Vec<u64> = group.running.keys().copied().collect();
     for member in &remaining {
         group.reaches(*member, "back-to-three").await;
-        for stub in [
-            "one",
-            "three",
-            "without-the-leader",
-            "five",
-            "four-are-left",
-        ] {
-            assert!(
-                group.stubs(*member).await.contains(&stub.to_owned()),
-                "{stub}"
-            );
+        for stub in ["one", "three", "without-the-leader", "five", "four-are-left"] {
+            assert!(group.stubs(*member).await.contains(&stub.to_owned()), "{stub}");
         }
     }
-    assert_eq!(
-        readiness(&removed.url).await,
-        (503, "member_removed".to_owned())
-    );
+    assert_eq!(readiness(&removed.url).await, (503, "member_removed".to_owned()));
 }
 
 #[tokio::test]
@@ -92,9 +80,7 @@ async fn last_voters_are_not_removed_when_the_rest_would_have_no_majority() {
     let client = group.client();
 
     let refused = eventually("the removal is refused", async || {
-        let removal = client
-            .change(&REMOVE_MEMBER, NodeId(alive), &(), Some("remove"))
-            .await;
+        let removal = client.change(&REMOVE_MEMBER, NodeId(alive), &(), Some("remove")).await;
         removal.err().filter(|error| error.status() == Some(409))
     })
     .await;
@@ -118,14 +104,7 @@ async fn member_with_a_wiped_disk_is_excluded_until_it_joins_as_a_new_member() {
     drop(impostor);
     let client = group.client();
     let status = client.cluster_status().await.unwrap();
-    assert!(
-        status
-            .problems
-            .iter()
-            .any(|problem| problem.contains(&format!("Node {wiped} "))),
-        "{:?}",
-        status.problems
-    );
+    assert!(status.problems.iter().any(|problem| problem.contains(&format!("Node {wiped} "))), "{:?}", status.problems);
 
     group.join(4).await;
     remove(&group, wiped).await;
@@ -139,44 +118,34 @@ async fn invalid_peers_are_rejected_during_the_handshake() {
     let group = Group::bootstrap().await;
     let url = format!("{}/v1/peer", group.running[&1].url);
     let http = reqwest::Client::new();
-    let request_with =
-        async |release: u32, token: &str, cluster: &str, member: u64, target: u64| {
-            let answer = http
-                .get(&url)
-                .bearer_auth(token)
-                .header("connection", "upgrade")
-                .header("upgrade", "pm-peer/1")
-                .header("pm-cluster", cluster)
-                .header("pm-member", member)
-                .header("pm-target", target)
-                .header("pm-release", release)
-                .send()
-                .await
-                .unwrap();
-            let refusal = answer.headers().get("pm-refusal");
-            refusal.map(|code| code.to_str().unwrap().to_owned())
-        };
+    let request_with = async |release: u32, token: &str, cluster: &str, member: u64, target: u64| {
+        let answer = http
+            .get(&url)
+            .bearer_auth(token)
+            .header("connection", "upgrade")
+            .header("upgrade", "pm-peer/1")
+            .header("pm-cluster", cluster)
+            .header("pm-member", member)
+            .header("pm-target", target)
+            .header("pm-release", release)
+            .send()
+            .await
+            .unwrap();
+        let refusal = answer.headers().get("pm-refusal");
+        refusal.map(|code| code.to_str().unwrap().to_owned())
+    };
     let request = async |token: &str, cluster: &str, member: u64, target: u64| {
         request_with(ProtocolVersion::CURRENT.0, token, cluster, member, target).await
     };
     let cluster = group.view(1).await.unwrap().id;
 
     let refused = |code: &str| Some(code.to_owned());
-    assert_eq!(
-        request("wrong", &cluster, 2, 1).await,
-        refused("unauthenticated")
-    );
-    assert_eq!(
-        request(NODE, "another", 2, 1).await,
-        refused("cluster_mismatch")
-    );
+    assert_eq!(request("wrong", &cluster, 2, 1).await, refused("unauthenticated"));
+    assert_eq!(request(NODE, "another", 2, 1).await, refused("cluster_mismatch"));
     assert_eq!(request(NODE, &cluster, 2, 3).await, refused("wrong_member"));
     assert_eq!(request(NODE, &cluster, 1, 1).await, refused("log_lost"));
     assert_eq!(request(NODE, &cluster, 2, 1).await, None, "it may be new");
-    assert_eq!(
-        request_with(ProtocolVersion::FIRST.0, NODE, &cluster, 2, 1).await,
-        refused("release_too_old")
-    );
+    assert_eq!(request_with(ProtocolVersion::FIRST.0, NODE, &cluster, 2, 1).await, refused("release_too_old"));
 }
 
 #[tokio::test]
@@ -198,10 +167,7 @@ async fn remove(group: &Group, member: u64) {
     let client = group.client();
     eventually("the member is removed", async || {
         let key = format!("remove {member}");
-        client
-            .change(&REMOVE_MEMBER, NodeId(member), &(), Some(&key))
-            .await
-            .ok()
+        client.change(&REMOVE_MEMBER, NodeId(member), &(), Some(&key)).await.ok()
     })
     .await;
 }
@@ -216,11 +182,7 @@ async fn parts(group: &Group, expected: &[(u64, MemberPart)]) {
     let client = group.client();
     eventually("the members have their parts", async || {
         let status = client.cluster_status().await.ok()?;
-        let parts: Vec<(u64, MemberPart)> = status
-            .members
-            .iter()
-            .map(|member| (member.node.0, member.part))
-            .collect();
+        let parts: Vec<(u64, MemberPart)> = status.members.iter().map(|member| (member.node.0, member.part)).collect();
         (parts == expected).then_some(())
     })
     .await;
@@ -231,8 +193,5 @@ async fn readiness(url: &str) -> (u16, String) {
     let status = answer.status().as_u16();
     let text = answer.text().await.unwrap();
     let problem: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-    (
-        status,
-        problem["code"].as_str().unwrap_or_default().to_owned(),
-    )
+    (status, problem["code"].as_str().unwrap_or_default().to_owned())
 }

@@ -47,9 +47,7 @@ impl FakeNode {
         let id = client.register_node(description).await.unwrap();
         let heart = tokio::spawn(run_heart(client.clone(), id, ports));
         let router = tokio::spawn(run_router(client.clone(), id));
-        Self {
-            tasks: vec![heart, router],
-        }
+        Self { tasks: vec![heart, router] }
     }
 }
 
@@ -102,11 +100,7 @@ async fn run_heart(client: Client, node: NodeId, ports: Ports) {
                 incarnation: 1,
                 sequence,
                 assignment: current.generation,
-                instances: current
-                    .instances
-                    .iter()
-                    .map(|instance| report_for(instance, &ports))
-                    .collect(),
+                instances: current.instances.iter().map(|instance| report_for(instance, &ports)).collect(),
                 ..HeartReport::default()
             }),
             router: None,
@@ -124,11 +118,7 @@ fn report_for(instance: &common::assignment::AssignedInstance, ports: &Ports) ->
     let is_running = instance.goal == InstanceGoal::Running;
     InstanceReport {
         id: instance.id,
-        state: if is_running {
-            InstanceState::Running
-        } else {
-            InstanceState::Registered
-        },
+        state: if is_running { InstanceState::Running } else { InstanceState::Registered },
         port: is_running.then(|| ports(instance.id)),
         pid: is_running.then_some(1),
         restarts: 0,
@@ -147,12 +137,7 @@ async fn run_router(client: Client, node: NodeId) {
             cluster: String::new(),
             node,
             heart: None,
-            router: Some(RouterReport {
-                incarnation: 1,
-                sequence,
-                routes,
-                ..RouterReport::default()
-            }),
+            router: Some(RouterReport { incarnation: 1, sequence, routes, ..RouterReport::default() }),
         };
         report_until_accepted(&client, &report).await;
         let watch = client.watch(&TABLE, (), WatchQuery::after(routes));

@@ -30,24 +30,12 @@ async fn package_can_be_uploaded_and_downloaded() {
     let content = noise(3_000_000);
     let (file, package) = package(&content);
 
-    assert_eq!(
-        client.stored_package(&package.digest).await.unwrap(),
-        Stored::Part(0)
-    );
-    client
-        .upload_package(&package, file.path(), &|_| ())
-        .await
-        .unwrap();
+    assert_eq!(client.stored_package(&package.digest).await.unwrap(), Stored::Part(0));
+    client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
 
-    assert_eq!(
-        client.stored_package(&package.digest).await.unwrap(),
-        Stored::Whole
-    );
+    assert_eq!(client.stored_package(&package.digest).await.unwrap(), Stored::Whole);
     assert_eq!(download(&client, &package.digest, 0).await, content);
-    assert_eq!(
-        download(&client, &package.digest, 2_999_990).await,
-        content[2_999_990..]
-    );
+    assert_eq!(download(&client, &package.digest, 2_999_990).await, content[2_999_990..]);
 }
 
 #[tokio::test]
@@ -63,17 +51,11 @@ async fn interrupted_upload_resumes_even_after_a_crash() {
 
     let pacemaker = Pacemaker::start(directory.path()).await;
     let client = pacemaker.node();
-    assert_eq!(
-        client.stored_package(&package.digest).await.unwrap(),
-        Stored::Part(400_000)
-    );
+    assert_eq!(client.stored_package(&package.digest).await.unwrap(), Stored::Part(400_000));
     let wrong = put(&pacemaker, &package, 5, content[5..].to_vec()).await;
     assert_eq!(wrong.headers()["upload-offset"], "400000");
     assert_eq!(problem(wrong).await, (409, "offset_mismatch".to_owned()));
-    client
-        .upload_package(&package, file.path(), &|_| ())
-        .await
-        .unwrap();
+    client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
     assert_eq!(download(&client, &package.digest, 0).await, content);
 }
 
@@ -84,16 +66,10 @@ async fn upload_fails_if_the_file_has_shrunk() {
     let (file, package) = package(&noise(100_000));
     file.as_file().set_len(60_000).unwrap();
 
-    let error = client
-        .upload_package(&package, file.path(), &|_| ())
-        .await
-        .unwrap_err();
+    let error = client.upload_package(&package, file.path(), &|_| ()).await.unwrap_err();
 
     assert!(matches!(error, Error::UploadStuck { .. }), "{error}");
-    assert_eq!(
-        client.stored_package(&package.digest).await.unwrap(),
-        Stored::Part(60_000)
-    );
+    assert_eq!(client.stored_package(&package.digest).await.unwrap(), Stored::Part(60_000));
 }
 
 #[tokio::test]
@@ -135,29 +111,16 @@ async fn wrong_bytes_and_wrong_headers_are_refused_and_leave_nothing() {
     longer.push(0);
     let long = put(&pacemaker, &package, 0, longer).await;
     assert_eq!(problem(long).await, (400, "upload_too_long".to_owned()));
-    let huge = PackageReference {
-        digest: package.digest.clone(),
-        size: common::assignment::PACKAGE_MAX_BYTES + 1,
-    };
+    let huge = PackageReference { digest: package.digest.clone(), size: common::assignment::PACKAGE_MAX_BYTES + 1 };
     let large = put(&pacemaker, &huge, 0, vec![0; 10]).await;
     assert_eq!(problem(large).await, (413, "package_too_large".to_owned()));
     let path = format!("/v1/packages/{}", package.digest);
-    let bare = pacemaker
-        .request(Method::PUT, &path)
-        .body("x")
-        .send()
-        .await
-        .unwrap();
+    let bare = pacemaker.request(Method::PUT, &path).body("x").send().await.unwrap();
     assert_eq!(problem(bare).await, (400, "upload_headers".to_owned()));
-    let range = pacemaker
-        .request(Method::GET, &path)
-        .header("range", "bytes=5-");
+    let range = pacemaker.request(Method::GET, &path).header("range", "bytes=5-");
     assert_eq!(problem(range.send().await.unwrap()).await.0, 404);
 
-    assert_eq!(
-        files(&directory.path().join("packages")),
-        Vec::<PathBuf>::new()
-    );
+    assert_eq!(files(&directory.path().join("packages")), Vec::<PathBuf>::new());
 }
 
 #[tokio::test]
@@ -199,34 +162,16 @@ async fn full_disk_rejects_the_whole_package_with_a_clear_error() {
         std::fs::write(&filler, vec![1; SMALL_DISK_BYTES + PAGE_BYTES]).unwrap_err();
         let filled = std::fs::metadata(&filler).unwrap().len();
         let keep = filled - (PAGE_BYTES * free_pages) as u64;
-        std::fs::File::options()
-            .write(true)
-            .open(&filler)
-            .unwrap()
-            .set_len(keep)
-            .unwrap();
+        std::fs::File::options().write(true).open(&filler).unwrap().set_len(keep).unwrap();
         let answer = put(&pacemaker, &package, 0, content.clone()).await;
-        assert_eq!(
-            problem(answer).await,
-            (507, "storage_full".to_owned()),
-            "{free_pages}"
-        );
+        assert_eq!(problem(answer).await, (507, "storage_full".to_owned()), "{free_pages}");
         assert_eq!(files(&packages), [filler.as_path()], "nothing is left");
-        assert_eq!(
-            client.stored_package(&package.digest).await.unwrap(),
-            Stored::Part(0)
-        );
+        assert_eq!(client.stored_package(&package.digest).await.unwrap(), Stored::Part(0));
     }
 
     std::fs::remove_file(&filler).unwrap();
-    client
-        .upload_package(&package, file.path(), &|_| ())
-        .await
-        .unwrap();
-    assert_eq!(
-        client.stored_package(&package.digest).await.unwrap(),
-        Stored::Whole
-    );
+    client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
+    assert_eq!(client.stored_package(&package.digest).await.unwrap(), Stored::Whole);
 }
 
 /// A client whose token is for one workspace only.
@@ -254,15 +199,9 @@ async fn user_without_access_to_a_package_must_upload_it_in_full() {
     let uploaded = administrator.upload_package(&package, file.path(), &|_| ());
     uploaded.await.unwrap();
     let [ci, other] = ["a token of the one", "a token of the other"];
-    let [ci, other] = [
-        scoped_client(&pacemaker, ci).await,
-        scoped_client(&pacemaker, other).await,
-    ];
+    let [ci, other] = [scoped_client(&pacemaker, ci).await, scoped_client(&pacemaker, other).await];
     let stored = async |client: &Client| client.stored_package(&package.digest).await.unwrap();
-    eventually("the newest rules count", async || {
-        (stored(&ci).await == Stored::Part(0)).then_some(())
-    })
-    .await;
+    eventually("the newest rules count", async || (stored(&ci).await == Stored::Part(0)).then_some(())).await;
 
     let part = |token: &str, offset: usize, end: usize| {
         reqwest::Client::new()
@@ -277,9 +216,7 @@ async fn user_without_access_to_a_package_must_upload_it_in_full() {
     assert_eq!(problem(end).await, (409, "offset_mismatch".to_owned()));
     let partial = part("a token of the one", 0, 100_000).await.unwrap();
     assert_eq!(partial.status(), 202);
-    let end = part("a token of the other", 100_000, 300_000)
-        .await
-        .unwrap();
+    let end = part("a token of the other", 100_000, 300_000).await.unwrap();
     assert_eq!(problem(end).await, (409, "offset_mismatch".to_owned()));
     assert_eq!(stored(&ci).await, Stored::Part(100_000));
     let complete = part("a token of the one", 100_000, 300_000).await.unwrap();
@@ -325,23 +262,14 @@ pub(crate) async fn put(
 }
 
 pub(crate) async fn download(client: &Client, digest: &Digest, offset: u64) -> Vec<u8> {
-    let chunks: Vec<bytes::Bytes> = client
-        .download_package(digest, offset)
-        .await
-        .unwrap()
-        .try_collect()
-        .await
-        .unwrap();
+    let chunks: Vec<bytes::Bytes> = client.download_package(digest, offset).await.unwrap().try_collect().await.unwrap();
     chunks.concat()
 }
 
 pub(crate) fn package(content: &[u8]) -> (tempfile::NamedTempFile, PackageReference) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), content).unwrap();
-    let package = PackageReference {
-        digest: Digest::of(content),
-        size: content.len() as u64,
-    };
+    let package = PackageReference { digest: Digest::of(content), size: content.len() as u64 };
     (file, package)
 }
 

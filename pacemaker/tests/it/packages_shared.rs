@@ -25,10 +25,7 @@ async fn acknowledged_package_is_on_a_majority_and_soon_on_all_pacemakers() {
         let (file, package) = package(&noise(SIZE + usize::try_from(member).unwrap()));
         let client = group.running[&member].node();
 
-        client
-            .upload_package(&package, file.path(), &|_| ())
-            .await
-            .unwrap();
+        client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
 
         let holders = (1..=3).filter(|holder| has_package(&group, *holder, &package.digest));
         assert!(holders.count() >= 2, "the upload is answered");
@@ -47,15 +44,8 @@ async fn dead_pacemaker_delays_no_upload_and_has_it_when_it_is_back() {
     let client = node(&group);
 
     let started = Instant::now();
-    client
-        .upload_package(&package, file.path(), &|_| ())
-        .await
-        .unwrap();
-    assert!(
-        started.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        started.elapsed()
-    );
+    client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
 
     group.start(dead).await;
     wait_stored(&group, dead, &package.digest).await;
@@ -79,11 +69,7 @@ async fn upload_without_a_majority_is_refused_and_nothing_is_sent_twice_later() 
     assert_eq!(refusal, (503, "package_not_replicated".to_owned()));
     let client = group.running[&1].node();
     let stored = client.stored_package(&package.digest).await.unwrap();
-    assert_eq!(
-        stored,
-        Stored::Part(package.size),
-        "whole, and not committed"
-    );
+    assert_eq!(stored, Stored::Part(package.size), "whole, and not committed");
 
     group.start(2).await;
     group.start(3).await;
@@ -91,10 +77,7 @@ async fn upload_without_a_majority_is_refused_and_nothing_is_sent_twice_later() 
     group.running[&3].ready().await;
     let sent_from = std::sync::Mutex::new(Vec::new());
     let progress = |bytes| sent_from.lock().unwrap().push(bytes);
-    client
-        .upload_package(&package, file.path(), &progress)
-        .await
-        .unwrap();
+    client.upload_package(&package, file.path(), &progress).await.unwrap();
     assert_eq!(sent_from.lock().unwrap()[0], package.size);
     for member in 1..=3 {
         wait_stored(&group, member, &package.digest).await;
@@ -110,10 +93,7 @@ async fn wiped_pacemaker_relays_missing_packages_and_catches_up() {
         let content = noise(SIZE + number);
         let (file, package) = package(&content);
         let client = node(&group);
-        client
-            .upload_package(&package, file.path(), &|_| ())
-            .await
-            .unwrap();
+        client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
         packages.push((package, content));
     }
     group.crash(emptied);
@@ -130,10 +110,7 @@ async fn wiped_pacemaker_relays_missing_packages_and_catches_up() {
         let client = client.clone();
         readers.spawn(async move {
             assert_eq!(download(&client, &package.digest, 0).await, content);
-            assert_eq!(
-                download(&client, &package.digest, 100).await,
-                content[100..]
-            );
+            assert_eq!(download(&client, &package.digest, 100).await, content[100..]);
             client.stored_package(&package.digest).await.unwrap()
         });
     }
@@ -152,10 +129,7 @@ async fn new_pacemakers_get_every_package() {
     for number in 0..20 {
         let (file, package) = package(&noise(100_000 + number));
         let client = node(&group);
-        client
-            .upload_package(&package, file.path(), &|_| ())
-            .await
-            .unwrap();
+        client.upload_package(&package, file.path(), &|_| ()).await.unwrap();
         digests.push(package.digest);
     }
 
@@ -174,10 +148,7 @@ async fn learner_that_lacks_packages_has_no_vote() {
     require(&[need::ROOT]);
     let mut group = Group::bootstrap().await;
     let (file, package) = package(&noise(SIZE));
-    node(&group)
-        .upload_package(&package, file.path(), &|_| ())
-        .await
-        .unwrap();
+    node(&group).upload_package(&package, file.path(), &|_| ()).await.unwrap();
     std::fs::create_dir_all(store(&group, 2)).unwrap();
     let disk = SmallDisk::mount(&store(&group, 2), SIZE / 2);
 
@@ -193,10 +164,7 @@ async fn learner_that_lacks_packages_has_no_vote() {
     })
     .await;
     let status = client.cluster_status().await.unwrap();
-    let voters = status
-        .members
-        .iter()
-        .filter(|member| member.part == MemberPart::Voter);
+    let voters = status.members.iter().filter(|member| member.part == MemberPart::Voter);
     assert_eq!(voters.count(), 1, "an even number of voters is not wanted");
 
     disk.resize(SIZE * 2);
@@ -209,10 +177,7 @@ async fn damaged_package_is_never_sent_in_full_and_is_fetched_again() {
     let mut group = Group::with_voters(3).await;
     let content = noise(SIZE);
     let (file, package) = package(&content);
-    node(&group)
-        .upload_package(&package, file.path(), &|_| ())
-        .await
-        .unwrap();
+    node(&group).upload_package(&package, file.path(), &|_| ()).await.unwrap();
     wait_stored(&group, 2, &package.digest).await;
     wait_stored(&group, 3, &package.digest).await;
 
@@ -255,10 +220,7 @@ fn has_package(group: &Group, member: u64, digest: &Digest) -> bool {
 }
 
 async fn wait_stored(group: &Group, member: u64, digest: &Digest) {
-    eventually("the pacemaker has the package", async || {
-        has_package(group, member, digest).then_some(())
-    })
-    .await;
+    eventually("the pacemaker has the package", async || has_package(group, member, digest).then_some(())).await;
 }
 
 async fn wait_intact(group: &Group, member: u64, digest: &Digest) {

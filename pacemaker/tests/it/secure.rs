@@ -44,10 +44,7 @@ impl SecureCluster {
             _pacemaker: pacemaker,
         };
         let administrator = started.administrator();
-        eventually("the pacemaker is ready", async || {
-            administrator.cluster().await.ok()
-        })
-        .await;
+        eventually("the pacemaker is ready", async || administrator.cluster().await.ok()).await;
         started
     }
 
@@ -63,9 +60,7 @@ impl SecureCluster {
     pub(crate) async fn token(&self, roles: &[Role], ttl: Span) -> JoinToken {
         let administrator = self.administrator();
         let key = format!("{}", rand());
-        let created = administrator
-            .create_join_token(roles.iter().copied(), ttl, &key)
-            .await;
+        let created = administrator.create_join_token(roles.iter().copied(), ttl, &key).await;
         created.unwrap().token.parse().unwrap()
     }
 
@@ -78,9 +73,7 @@ impl SecureCluster {
 
     /// A certificate as this cluster signs it, of this node and roles, from a time on.
     pub(crate) fn identity(&self, node: NodeId, role: Role, signed: Timestamp) -> NodeIdentity {
-        self.authority
-            .issue(&subject(node, role), signed, TTL)
-            .unwrap()
+        self.authority.issue(&subject(node, role), signed, TTL).unwrap()
     }
 
     /// One that ended an hour ago.
@@ -91,35 +84,22 @@ impl SecureCluster {
 }
 
 pub(crate) fn subject(node: NodeId, role: Role) -> Subject {
-    Subject {
-        cluster: CLUSTER.to_owned(),
-        node,
-        roles: BTreeSet::from([role]),
-    }
+    Subject { cluster: CLUSTER.to_owned(), node, roles: BTreeSet::from([role]) }
 }
 
 async fn launch(directory: &Path, authority: &Arc<Authority>) -> Pacemaker {
     let address = testing::reserved_address();
-    let identity = authority
-        .issue(&subject(NodeId(1), Role::Pacemaker), wall_clock(), TTL)
-        .unwrap();
+    let identity = authority.issue(&subject(NodeId(1), Role::Pacemaker), wall_clock(), TTL).unwrap();
     let mut config = config(directory);
     config.advertise = address.to_string();
     config.description = Some(description("node-key", Role::Pacemaker, &config.advertise));
-    config.cluster = Some(ClusterIdentity {
-        id: CLUSTER.to_owned(),
-        authority: authority.certificate().to_owned(),
-    });
+    config.cluster = Some(ClusterIdentity { id: CLUSTER.to_owned(), authority: authority.certificate().to_owned() });
     config.authority = Some(Arc::clone(authority));
     config.tls = Some(Tls::new(identity).unwrap());
     Pacemaker::launch(config).await
 }
 
-pub(crate) async fn join(
-    token: &JoinToken,
-    key: &str,
-    role: Role,
-) -> Result<(NodeIdentity, JoinAnswer), JoinError> {
+pub(crate) async fn join(token: &JoinToken, key: &str, role: Role) -> Result<(NodeIdentity, JoinAnswer), JoinError> {
     pacemaker_client::join(token, &description(key, role, "127.0.0.1:1")).await
 }
 

@@ -69,27 +69,15 @@ async fn join_token_must_be_known_unused_unexpired_and_grant_the_role() {
 
     let replayed = join(&used, "machine-3", Role::Heart).await;
     assert_eq!(code_of(replayed), "token_refused");
-    let unknown = JoinToken {
-        secret: "0123456789abcdef".repeat(2),
-        ..used.clone()
-    };
-    assert_eq!(
-        code_of(join(&unknown, "machine-3", Role::Heart).await),
-        "token_refused"
-    );
+    let unknown = JoinToken { secret: "0123456789abcdef".repeat(2), ..used.clone() };
+    assert_eq!(code_of(join(&unknown, "machine-3", Role::Heart).await), "token_refused");
     let for_hearts = cluster.token(&[Role::Heart], MINUTE).await;
     let greedy = join(&for_hearts, "machine-3", Role::Pacemaker).await;
     assert_eq!(code_of(greedy), "token_refused");
     let short = cluster.token(&[Role::Heart], Span(50)).await;
     let created_at = wall_clock();
-    eventually("the token has expired", async || {
-        (wall_clock() > created_at.after(Span(100))).then_some(())
-    })
-    .await;
-    assert_eq!(
-        code_of(join(&short, "machine-3", Role::Heart).await),
-        "token_refused"
-    );
+    eventually("the token has expired", async || (wall_clock() > created_at.after(Span(100))).then_some(())).await;
+    assert_eq!(code_of(join(&short, "machine-3", Role::Heart).await), "token_refused");
 
     let nodes = cluster.administrator().nodes().await.unwrap();
     assert_eq!(nodes.len(), 2, "nobody else has become a node");
@@ -114,23 +102,14 @@ async fn join_secret_is_never_sent_to_a_server_with_the_wrong_ca() {
         received
     });
 
-    let impostor = JoinToken {
-        endpoints: vec![address.clone()],
-        ..token.clone()
-    };
+    let impostor = JoinToken { endpoints: vec![address.clone()], ..token.clone() };
     let refused = join(&impostor, "machine-2", Role::Heart).await.unwrap_err();
 
     assert!(matches!(refused, JoinError::Authority(_)), "{refused:?}");
-    assert!(
-        !received.is_finished(),
-        "the impostor came past the handshake"
-    );
+    assert!(!received.is_finished(), "the impostor came past the handshake");
     received.abort();
     // Beside one that is the right one it does no harm.
-    let both = JoinToken {
-        endpoints: vec![address, token.endpoints[0].clone()],
-        ..token
-    };
+    let both = JoinToken { endpoints: vec![address, token.endpoints[0].clone()], ..token };
     join(&both, "machine-2", Role::Heart).await.unwrap();
 }
 
@@ -139,15 +118,9 @@ async fn same_idempotency_key_returns_the_same_token() {
     let cluster = SecureCluster::start().await;
     let administrator = cluster.administrator();
 
-    let first = administrator
-        .create_join_token([Role::Heart], MINUTE, "once")
-        .await;
-    let again = administrator
-        .create_join_token([Role::Heart], MINUTE, "once")
-        .await;
-    let other = administrator
-        .create_join_token([Role::Heart], MINUTE, "twice")
-        .await;
+    let first = administrator.create_join_token([Role::Heart], MINUTE, "once").await;
+    let again = administrator.create_join_token([Role::Heart], MINUTE, "once").await;
+    let other = administrator.create_join_token([Role::Heart], MINUTE, "twice").await;
 
     let (first, other) = (first.unwrap(), other.unwrap());
     assert_eq!(first, again.unwrap());
@@ -162,16 +135,9 @@ async fn node_cannot_act_on_behalf_of_another_node() {
     let heart = cluster.join("machine-2", Role::Heart).await;
     let router = cluster.join("machine-3", Role::Router).await;
     let (heart, router) = (cluster.client(&heart), cluster.client(&router));
-    let report = |node| Report {
-        node: NodeId(node),
-        router: Some(RouterReport::default()),
-        ..empty_report()
-    };
+    let report = |node| Report { node: NodeId(node), router: Some(RouterReport::default()), ..empty_report() };
 
-    eventually("a report is taken", async || {
-        router.report(&report(3)).await.ok()
-    })
-    .await;
+    eventually("a report is taken", async || router.report(&report(3)).await.ok()).await;
     assert_eq!(code(router.report(&report(2)).await), "not_this_node");
     let own_watch = heart.watch_assignment(NodeId(2), Generation(0)).await;
     assert!(own_watch.unwrap().is_some());
@@ -185,12 +151,7 @@ async fn node_cannot_act_on_behalf_of_another_node() {
 }
 
 fn empty_report() -> Report {
-    Report {
-        cluster: String::new(),
-        node: NodeId(0),
-        heart: None,
-        router: None,
-    }
+    Report { cluster: String::new(), node: NodeId(0), heart: None, router: None }
 }
 
 #[tokio::test]
@@ -206,21 +167,14 @@ async fn removed_node_is_refused_immediately_including_its_pending_requests() {
     eventually("its certificate counts", waits).await;
 
     let removed = std::time::Instant::now();
-    cluster
-        .administrator()
-        .remove_node(NodeId(2), false, "remove")
-        .await
-        .unwrap();
+    cluster.administrator().remove_node(NodeId(2), false, "remove").await.unwrap();
 
     assert_eq!(code(waiting.await.unwrap()), "node_removed");
     assert!(removed.elapsed() < std::time::Duration::from_secs(5));
     assert_eq!(code(client.pacemakers().await), "node_removed");
     let key = NodeKey::from_pem(&tls.identity().key).unwrap();
     let request = key.signing_request().unwrap();
-    assert_eq!(
-        code(client.renew_certificate(&request).await),
-        "node_removed"
-    );
+    assert_eq!(code(client.renew_certificate(&request).await), "node_removed");
     // A number that was never given is not one that was removed: it may be heard of later.
     let early = cluster.identity(NodeId(77), Role::Heart, wall_clock());
     let early = cluster.client(&Tls::new(early).unwrap());
@@ -234,16 +188,11 @@ async fn expired_certificate_is_accepted_only_for_its_renewal() {
     let expired = cluster.expired(NodeId(2), Role::Heart);
     let client = cluster.client(&expired);
 
-    let report = Report {
-        node: NodeId(2),
-        ..empty_report()
-    };
+    let report = Report { node: NodeId(2), ..empty_report() };
     assert_eq!(code(client.report(&report).await), "certificate_expired");
     assert_eq!(code(client.pacemakers().await), "certificate_expired");
     let key = NodeKey::from_pem(&expired.identity().key).unwrap();
-    let renewed = client
-        .renew_certificate(&key.signing_request().unwrap())
-        .await;
+    let renewed = client.renew_certificate(&key.signing_request().unwrap()).await;
     let renewed = renewed.unwrap();
     assert_eq!(renewed.pacemakers, std::slice::from_ref(&cluster.url));
     let identity = node::tls::NodeIdentity::new(
@@ -258,10 +207,7 @@ async fn expired_certificate_is_accepted_only_for_its_renewal() {
     // The same client, from its next request on.
     assert!(client.pacemakers().await.is_ok());
     let remaining = expired.expires().since(wall_clock());
-    assert!(
-        remaining > Span(TTL.0 - MINUTE.0) && remaining <= TTL,
-        "{remaining}"
-    );
+    assert!(remaining > Span(TTL.0 - MINUTE.0) && remaining <= TTL, "{remaining}");
     assert!(client.renew_certificate("no request").await.is_err());
 }
 

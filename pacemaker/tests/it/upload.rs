@@ -16,26 +16,18 @@ async fn upload_resumes_where_a_killed_pacemaker_left_off() {
     let mut again = config(directory.path());
     again.advertise = first.address.to_string();
     let file = directory.path().join("package");
-    std::fs::File::create(&file)
-        .unwrap()
-        .set_len(FILE_BYTES)
-        .unwrap();
+    std::fs::File::create(&file).unwrap().set_len(FILE_BYTES).unwrap();
     let mut hasher = Hasher::default();
     let part = vec![0; 1024 * 1024];
     (0..FILE_BYTES / part.len() as u64).for_each(|_| hasher.update(&part));
-    let package = PackageReference {
-        digest: hasher.finish(),
-        size: FILE_BYTES,
-    };
+    let package = PackageReference { digest: hasher.finish(), size: FILE_BYTES };
     let (client, other) = (first.administrator(), first.administrator());
 
     let (sent, path) = (package.clone(), file.clone());
     let uploading = tokio::spawn(async move { client.upload_package(&sent, &path, &|_| ()).await });
-    eventually("some of it has arrived", async || {
-        match other.stored_package(&package.digest).await.ok()? {
-            Stored::Part(0) => None,
-            Stored::Part(_) | Stored::Whole => Some(()),
-        }
+    eventually("some of it has arrived", async || match other.stored_package(&package.digest).await.ok()? {
+        Stored::Part(0) => None,
+        Stored::Part(_) | Stored::Whole => Some(()),
     })
     .await;
     first.crash();

@@ -121,8 +121,7 @@ impl Activity {
         self.is_in_head.store(false, Ordering::Relaxed);
         self.read_deadline.store(NEVER, Ordering::Relaxed);
         let requests = self.requests.load(Ordering::Relaxed);
-        self.requests
-            .store(requests.wrapping_add(1), Ordering::Relaxed);
+        self.requests.store(requests.wrapping_add(1), Ordering::Relaxed);
     }
 
     /// Called when the response was handed to hyper, or the request was abandoned.
@@ -130,16 +129,14 @@ impl Activity {
         let requests = self.requests.load(Ordering::Relaxed).saturating_sub(1);
         self.requests.store(requests, Ordering::Relaxed);
         if requests == 0 {
-            self.read_deadline
-                .store(self.deadline_in(self.limits.idle), Ordering::Relaxed);
+            self.read_deadline.store(self.deadline_in(self.limits.idle), Ordering::Relaxed);
         }
     }
 
     /// Called when a backend waits for more of a request's body.
     pub(crate) fn on_body_pending(&self) {
         if self.read_deadline.load(Ordering::Relaxed) == NEVER {
-            self.read_deadline
-                .store(self.deadline_in(BODY_LIMIT_SECONDS), Ordering::Relaxed);
+            self.read_deadline.store(self.deadline_in(BODY_LIMIT_SECONDS), Ordering::Relaxed);
         }
     }
 
@@ -160,21 +157,15 @@ impl Activity {
         if !is_past(&self.read_deadline) {
             return None;
         }
-        let is_idle =
-            self.requests.load(Ordering::Relaxed) == 0 && !self.is_in_head.load(Ordering::Relaxed);
-        Some(if is_idle {
-            TimeoutKind::Idle
-        } else {
-            TimeoutKind::Stalled
-        })
+        let is_idle = self.requests.load(Ordering::Relaxed) == 0 && !self.is_in_head.load(Ordering::Relaxed);
+        Some(if is_idle { TimeoutKind::Idle } else { TimeoutKind::Stalled })
     }
 
     /// True when the connection has been idle for too long, but its remaining output cannot be flushed.
     pub(crate) fn is_stuck(&self, now: u32) -> bool {
         let idle_until = self.read_deadline.load(Ordering::Relaxed);
         self.expired(now) == Some(TimeoutKind::Idle)
-            && (self.seconds_since_bytes() > self.limits.write
-                || now.saturating_sub(idle_until) > FLUSH_LIMIT_SECONDS)
+            && (self.seconds_since_bytes() > self.limits.write || now.saturating_sub(idle_until) > FLUSH_LIMIT_SECONDS)
     }
 
     /// The time in seconds of the worker's clock.
@@ -210,16 +201,14 @@ impl Activity {
     /// Shortens the deadline of a client that has not sent anything yet.
     pub(crate) fn start_drain(&self) {
         if self.awaits_head() && !self.has_sent.load(Ordering::Relaxed) {
-            self.read_deadline
-                .store(self.deadline_in(DRAIN_GRACE_SECONDS), Ordering::Relaxed);
+            self.read_deadline.store(self.deadline_in(DRAIN_GRACE_SECONDS), Ordering::Relaxed);
         }
     }
 
     /// Called when there is nothing to read. If `is_between_requests`, no part of the next request has been read
     /// either.
     pub(crate) fn on_read_pending(&self, is_between_requests: bool) {
-        self.is_between_requests
-            .store(is_between_requests, Ordering::Relaxed);
+        self.is_between_requests.store(is_between_requests, Ordering::Relaxed);
     }
 
     /// True when the connection is idle and will probably stay idle for a while.
@@ -232,15 +221,12 @@ impl Activity {
 
     /// When a byte was last sent or received, if no request is in progress.
     pub(crate) fn idle_since(&self) -> Option<u32> {
-        (self.requests.load(Ordering::Relaxed) == 0)
-            .then(|| self.last_bytes.load(Ordering::Relaxed))
+        (self.requests.load(Ordering::Relaxed) == 0).then(|| self.last_bytes.load(Ordering::Relaxed))
     }
 
     /// Seconds since a byte was last sent or received.
     pub(crate) fn seconds_since_bytes(&self) -> u32 {
-        self.clock
-            .now()
-            .saturating_sub(self.last_bytes.load(Ordering::Relaxed))
+        self.clock.now().saturating_sub(self.last_bytes.load(Ordering::Relaxed))
     }
 
     /// Resolves when no byte has passed through a tunnel for `limit`, or by default for an hour.
@@ -271,16 +257,14 @@ impl Activity {
             && !self.is_multiplexed.load(Ordering::Relaxed)
         {
             self.is_in_head.store(true, Ordering::Relaxed);
-            self.read_deadline
-                .store(self.deadline_in(self.limits.head), Ordering::Relaxed);
+            self.read_deadline.store(self.deadline_in(self.limits.head), Ordering::Relaxed);
         }
     }
 
     pub(crate) fn on_write(&self, length: usize) {
         let length = u64::try_from(length).unwrap_or(0);
         let written = self.written.load(Ordering::Relaxed);
-        self.written
-            .store(written.wrapping_add(length), Ordering::Relaxed);
+        self.written.store(written.wrapping_add(length), Ordering::Relaxed);
         self.last_bytes.store(self.clock.now(), Ordering::Relaxed);
         if self.write_deadline.load(Ordering::Relaxed) != NEVER {
             self.write_deadline.store(NEVER, Ordering::Relaxed);
@@ -289,8 +273,7 @@ impl Activity {
 
     pub(crate) fn on_write_blocked(&self) {
         if self.write_deadline.load(Ordering::Relaxed) == NEVER {
-            self.write_deadline
-                .store(self.deadline_in(self.limits.write), Ordering::Relaxed);
+            self.write_deadline.store(self.deadline_in(self.limits.write), Ordering::Relaxed);
         }
     }
 }
@@ -299,11 +282,7 @@ impl Activity {
 mod tests {
     use super::*;
 
-    const LIMITS: ClientTimeouts = ClientTimeouts {
-        head: 15,
-        idle: 75,
-        write: 60,
-    };
+    const LIMITS: ClientTimeouts = ClientTimeouts { head: 15, idle: 75, write: 60 };
 
     fn activity() -> (Arc<Clock>, Activity) {
         let clock = Arc::new(Clock::new());
@@ -311,31 +290,21 @@ mod tests {
     }
 
     fn expired_after(clock: &Clock, activity: &Activity, seconds: u32) -> Option<TimeoutKind> {
-        (0..seconds)
-            .map(|_| clock.tick())
-            .last()
-            .and_then(|now| activity.expired(now))
+        (0..seconds).map(|_| clock.tick()).last().and_then(|now| activity.expired(now))
     }
 
     #[test]
     fn unfinished_request_head_counts_as_a_stall() {
         let (clock, activity) = activity();
         assert_eq!(expired_after(&clock, &activity, LIMITS.head), None);
-        assert_eq!(
-            expired_after(&clock, &activity, 1),
-            Some(TimeoutKind::Stalled)
-        );
+        assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Stalled));
     }
 
     #[test]
     fn a_connection_between_requests_may_idle_longer() {
         let (clock, activity) = activity();
         activity.on_request(false);
-        assert_eq!(
-            expired_after(&clock, &activity, 10_000),
-            None,
-            "a backend may think"
-        );
+        assert_eq!(expired_after(&clock, &activity, 10_000), None, "a backend may think");
 
         activity.request_ends();
         assert_eq!(expired_after(&clock, &activity, LIMITS.idle), None);
@@ -343,10 +312,7 @@ mod tests {
 
         activity.on_read();
         assert_eq!(expired_after(&clock, &activity, LIMITS.head), None);
-        assert_eq!(
-            expired_after(&clock, &activity, 1),
-            Some(TimeoutKind::Stalled)
-        );
+        assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Stalled));
     }
 
     #[test]
@@ -368,10 +334,7 @@ mod tests {
         let (clock, activity) = activity();
         activity.start_drain();
         assert_eq!(expired_after(&clock, &activity, DRAIN_GRACE_SECONDS), None);
-        assert_eq!(
-            expired_after(&clock, &activity, 1),
-            Some(TimeoutKind::Stalled)
-        );
+        assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Stalled));
 
         let (clock, activity) = self::activity();
         activity.on_read();
@@ -388,10 +351,7 @@ mod tests {
         activity.on_body_received();
         assert_eq!(expired_after(&clock, &activity, 1), None);
         activity.on_body_pending();
-        assert_eq!(
-            expired_after(&clock, &activity, BODY_LIMIT_SECONDS + 1),
-            Some(TimeoutKind::Stalled)
-        );
+        assert_eq!(expired_after(&clock, &activity, BODY_LIMIT_SECONDS + 1), Some(TimeoutKind::Stalled));
     }
 
     #[test]
@@ -400,10 +360,7 @@ mod tests {
         activity.on_request(false);
         activity.on_write_blocked();
         assert_eq!(expired_after(&clock, &activity, LIMITS.write), None);
-        assert_eq!(
-            expired_after(&clock, &activity, 1),
-            Some(TimeoutKind::Stalled)
-        );
+        assert_eq!(expired_after(&clock, &activity, 1), Some(TimeoutKind::Stalled));
         activity.on_write(1);
         assert_eq!(expired_after(&clock, &activity, 1), None);
     }

@@ -55,21 +55,12 @@ pub(crate) enum Handshake {
 }
 
 impl Handshake {
-    pub(crate) fn begin(
-        worker: &Rc<Worker>,
-        activity: Arc<Activity>,
-        accepted: AcceptedConnection,
-    ) -> Self {
+    pub(crate) fn begin(worker: &Rc<Worker>, activity: Arc<Activity>, accepted: AcceptedConnection) -> Self {
         let (remote, scheme) = (accepted.remote, accepted.scheme);
         if scheme == Scheme::Http && !worker.is_trusted(remote.ip()) {
             let stream = accepted.stream;
             let socket = ClientSocket::Plain(TrackedSocket { stream, activity });
-            return Self::Done(ReadyClient::new(
-                worker,
-                Remote { remote, scheme },
-                socket,
-                Vec::new(),
-            ));
+            return Self::Done(ReadyClient::new(worker, Remote { remote, scheme }, socket, Vec::new()));
         }
         Self::Waits(Box::pin(establish(Rc::clone(worker), activity, accepted)))
     }
@@ -83,12 +74,7 @@ struct Remote {
 }
 
 impl ReadyClient {
-    fn new(
-        worker: &Worker,
-        Remote { remote, scheme }: Remote,
-        socket: ClientSocket,
-        read: Vec<u8>,
-    ) -> Box<Self> {
+    fn new(worker: &Worker, Remote { remote, scheme }: Remote, socket: ClientSocket, read: Vec<u8>) -> Box<Self> {
         let address = remote.ip().to_canonical();
         let remote = SocketAddr::new(address, remote.port());
         let client = Client {
@@ -101,11 +87,7 @@ impl ReadyClient {
             queue_space: Semaphore::new(QUEUED_MAX_BYTES as usize),
             activity: Arc::clone(&socket.tracked().activity),
         };
-        Box::new(Self {
-            client: Rc::new(client),
-            socket,
-            read,
-        })
+        Box::new(Self { client: Rc::new(client), socket, read })
     }
 }
 
@@ -133,11 +115,7 @@ async fn try_establish(
     activity: Arc<Activity>,
     accepted: AcceptedConnection,
 ) -> io::Result<Box<ReadyClient>> {
-    let AcceptedConnection {
-        mut stream,
-        mut remote,
-        mut scheme,
-    } = accepted;
+    let AcceptedConnection { mut stream, mut remote, mut scheme } = accepted;
     let mut read = Vec::new();
     if worker.is_trusted(remote.ip()) {
         let header = read_proxy_header(&mut stream).await?;
@@ -155,12 +133,7 @@ async fn try_establish(
     if !read.is_empty() {
         socket.tracked().activity.on_read();
     }
-    Ok(ReadyClient::new(
-        worker,
-        Remote { remote, scheme },
-        socket,
-        read,
-    ))
+    Ok(ReadyClient::new(worker, Remote { remote, scheme }, socket, read))
 }
 
 /// The first bytes of a trusted client.
@@ -214,9 +187,7 @@ async fn tls_handshake(worker: &Worker, stream: TrackedSocket) -> io::Result<Cli
     // The TLS handshake is treated as the start of the first request, so a draining worker still answers it.
     stream.activity.on_read();
     let https = worker.shared.https.as_ref();
-    let config = &https
-        .expect("only a listener of https gives such connections")
-        .config;
+    let config = &https.expect("only a listener of https gives such connections").config;
     let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
     let statistics = worker.statistics();
     match &accepted {

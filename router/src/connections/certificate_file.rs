@@ -31,10 +31,7 @@ pub(crate) struct CertificateFile {
 
 impl CertificateFile {
     pub(crate) fn in_directory(directory: &Path) -> Self {
-        Self {
-            path: directory.join("certificates.sealed"),
-            key: directory.join("secrets.key"),
-        }
+        Self { path: directory.join("certificates.sealed"), key: directory.join("secrets.key") }
     }
 
     /// Loads the certificates of `cluster` (empty: any); `None` if there are none or they are unreadable.
@@ -75,11 +72,7 @@ impl CertificateFile {
 
     /// Replaces the certificates, and returns when they are synced to disk.
     pub(crate) fn save(&self, certificates: &Certificates, cluster: String) -> io::Result<()> {
-        let text = serde_json::to_vec(&StoredCertificates {
-            format: FORMAT,
-            cluster,
-            certificates,
-        })?;
+        let text = serde_json::to_vec(&StoredCertificates { format: FORMAT, cluster, certificates })?;
         let sealed = DiskKey::load(&self.key)?.seal(&text)?;
         host::write_private(&self.path, &sealed)
     }

@@ -80,11 +80,7 @@ impl CertificateWatcher {
 
     /// Runs on a blocking thread, because parsing many keys takes long, and the disk may be slow.
     async fn install(&self, newer: Certificates) {
-        let (tls, file, cluster) = (
-            Arc::clone(&self.tls),
-            self.file.clone(),
-            self.tables.cluster(),
-        );
+        let (tls, file, cluster) = (Arc::clone(&self.tls), self.file.clone(), self.tables.cluster());
         let task = host::spawn_blocking(move || {
             if let Err(error) = file.save(&newer, cluster) {
                 tracing::error!(%error, "could not save the certificates: a restart would use older ones");

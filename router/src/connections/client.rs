@@ -92,10 +92,7 @@ impl WatchedConnection {
     /// Registers the task to wake when the order changes.
     pub(crate) fn register_waker(&self, ctx: &Context<'_>) {
         let mut waker = self.waker.borrow_mut();
-        if !waker
-            .as_ref()
-            .is_some_and(|known| known.will_wake(ctx.waker()))
-        {
+        if !waker.as_ref().is_some_and(|known| known.will_wake(ctx.waker())) {
             *waker = Some(ctx.waker().clone());
         }
     }
@@ -174,8 +171,7 @@ impl WatchedConnection {
 
     /// Waits for `work`; `None` once the connection must close. Data that has already arrived takes precedence.
     pub(crate) async fn until_closed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        self.run_until(|| self.signal.get() == ConnectionSignal::End, work)
-            .await
+        self.run_until(|| self.signal.get() == ConnectionSignal::End, work).await
     }
 
     /// Waits for the client's next data; `None` once it would not be answered.
@@ -188,11 +184,7 @@ impl WatchedConnection {
         self.run_until(should_stop, read).await
     }
 
-    async fn run_until<T>(
-        &self,
-        should_stop: impl Fn() -> bool,
-        work: impl Future<Output = T>,
-    ) -> Option<T> {
+    async fn run_until<T>(&self, should_stop: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         std::future::poll_fn(|ctx| {
             self.register_waker(ctx);

@@ -29,11 +29,7 @@ pub(crate) struct ClientStream {
 
 impl ClientStream {
     pub(crate) fn new(socket: ClientSocket, intake: Intake) -> Self {
-        Self {
-            activity: Arc::clone(&socket.tracked().activity),
-            stream: Some(CoalescingSocket(socket)),
-            intake,
-        }
+        Self { activity: Arc::clone(&socket.tracked().activity), stream: Some(CoalescingSocket(socket)), intake }
     }
 
     /// Takes the socket back from a connection that [rests](Activity::rests).
@@ -47,11 +43,7 @@ impl ClientStream {
     }
 
     /// Reads from the socket; returns the number of bytes.
-    fn poll_socket(
-        &mut self,
-        ctx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<usize>> {
+    fn poll_socket(&mut self, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<usize>> {
         let before = buffer.filled().len();
         let polled = self.stream().poll_read(ctx, buffer);
         if polled.is_pending() {
@@ -115,11 +107,7 @@ impl Drop for ClientStream {
 }
 
 impl AsyncRead for ClientStream {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(self: Pin<&mut Self>, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         loop {
             if this.intake.drain_into(buffer, &this.activity.bypass)? {
@@ -138,9 +126,7 @@ impl AsyncRead for ClientStream {
             if ready!(this.poll_socket(ctx, buffer))? == 0 {
                 return Poll::Ready(Ok(()));
             }
-            let passed = this
-                .intake
-                .pass(&buffer.filled()[before..], &this.activity.bypass)?;
+            let passed = this.intake.pass(&buffer.filled()[before..], &this.activity.bypass)?;
             buffer.set_filled(before + passed);
             if passed > 0 {
                 return Poll::Ready(Ok(()));
@@ -150,11 +136,7 @@ impl AsyncRead for ClientStream {
 }
 
 impl AsyncWrite for ClientStream {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.get_mut().stream().poll_write(ctx, bytes)
     }
 
@@ -167,9 +149,7 @@ impl AsyncWrite for ClientStream {
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.stream
-            .as_ref()
-            .is_some_and(AsyncWrite::is_write_vectored)
+        self.stream.as_ref().is_some_and(AsyncWrite::is_write_vectored)
     }
 
     fn poll_flush(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {

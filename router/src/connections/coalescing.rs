@@ -17,21 +17,13 @@ const COALESCE_MAX_BYTES: usize = 2_048;
 pub(crate) struct CoalescingSocket<T>(pub(crate) T);
 
 impl<T: AsyncRead + Unpin> AsyncRead for CoalescingSocket<T> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_read(ctx, buffer)
     }
 }
 
 impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingSocket<T> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(ctx, bytes)
     }
 
@@ -82,19 +74,12 @@ mod tests {
     #[tokio::test]
     async fn pieces_arrive_whole_and_in_order() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap())
-            .await
-            .unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (mut peer, _) = listener.accept().await.unwrap();
         let mut socket = CoalescingSocket(stream);
         let long = vec![b'x'; COALESCE_MAX_BYTES];
 
-        for chunks in [
-            &[&b"one"[..]][..],
-            &[b"head", b"body"],
-            &[b"", b"a", b"", b"b"],
-            &[b"head", &long],
-        ] {
+        for chunks in [&[&b"one"[..]][..], &[b"head", b"body"], &[b"", b"a", b"", b"b"], &[b"head", &long]] {
             let expected = chunks.concat();
             let slices: Vec<IoSlice<'_>> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
             let sent = socket.write_vectored(&slices).await.unwrap();

@@ -33,10 +33,7 @@ pub(crate) fn serve(
     bodies: Rc<BodyRegistry>,
     accepted: AcceptedConnection,
 ) -> impl Future<Output = ()> {
-    let activity = Arc::new(Activity::new(
-        Arc::clone(&worker.clock),
-        worker.shared.limits.timeouts,
-    ));
+    let activity = Arc::new(Activity::new(Arc::clone(&worker.clock), worker.shared.limits.timeouts));
     let watched = Rc::new(WatchedConnection::new(Arc::clone(&activity)));
     let registration = worker.connections.register(&worker, Rc::clone(&watched));
     let handshake = Handshake::begin(&worker, activity, accepted);
@@ -67,16 +64,10 @@ async fn serve_requests(
     watched: &WatchedConnection,
     established: ReadyClient,
 ) -> io::Result<()> {
-    let ReadyClient {
-        client,
-        mut socket,
-        mut read,
-    } = established;
+    let ReadyClient { client, mut socket, mut read } = established;
     let mut is_first = true;
     loop {
-        let received = watched
-            .receive(await_request(&mut socket, &mut read, is_first))
-            .await;
+        let received = watched.receive(await_request(&mut socket, &mut read, is_first)).await;
         if !is_first {
             worker.statistics().connections_resumed.add(1);
         }
@@ -86,11 +77,7 @@ async fn serve_requests(
         };
         is_first = false;
         let buffered = std::mem::take(&mut read);
-        let requests = Requests {
-            worker: Rc::clone(&worker),
-            client: Rc::clone(&client),
-            bodies: Rc::clone(&bodies),
-        };
+        let requests = Requests { worker: Rc::clone(&worker), client: Rc::clone(&client), bodies: Rc::clone(&bodies) };
         // Boxed, so that an idle connection does not reserve room for them.
         if is_http_2 {
             let stream = ClientStream::new(socket, Intake::http_2(buffered));
@@ -108,11 +95,7 @@ async fn serve_requests(
 
 /// Waits for the next request. True if it uses HTTP/2, as its first bytes show; `None` if the client has closed the
 /// connection.
-async fn await_request(
-    socket: &mut ClientSocket,
-    read: &mut Vec<u8>,
-    is_first: bool,
-) -> io::Result<Option<bool>> {
+async fn await_request(socket: &mut ClientSocket, read: &mut Vec<u8>, is_first: bool) -> io::Result<Option<bool>> {
     loop {
         let is_http_2 = match is_first {
             true => is_http2_preface(read),
@@ -128,11 +111,7 @@ async fn await_request(
 }
 
 /// Appends newly received bytes to `read`; returns their number.
-fn poll_more(
-    socket: &mut ClientSocket,
-    read: &mut Vec<u8>,
-    ctx: &mut Context<'_>,
-) -> Poll<io::Result<usize>> {
+fn poll_more(socket: &mut ClientSocket, read: &mut Vec<u8>, ctx: &mut Context<'_>) -> Poll<io::Result<usize>> {
     let mut scratch = [const { MaybeUninit::uninit() }; BUFFER_BYTES];
     let mut buffer = ReadBuf::uninit(&mut scratch);
     ready!(Pin::new(&mut *socket).poll_read(ctx, &mut buffer))?;

@@ -33,17 +33,12 @@ fn cap_to_limit(wanted: usize, soft: Option<u64>) -> usize {
         return wanted;
     };
     let pairs = soft.saturating_sub(RESERVED) / 2;
-    wanted
-        .min(usize::try_from(pairs).unwrap_or(usize::MAX))
-        .max(1)
+    wanted.min(usize::try_from(pairs).unwrap_or(usize::MAX)).max(1)
 }
 
 /// True if the process or the whole system has run out of descriptors.
 pub(crate) fn is_exhausted(error: &io::Error) -> bool {
-    matches!(
-        Errno::from_io_error(error),
-        Some(Errno::MFILE | Errno::NFILE)
-    )
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 #[cfg(test)]
@@ -61,11 +56,7 @@ mod tests {
 
     #[test]
     fn only_descriptor_errors_count_as_descriptor_exhaustion() {
-        for (errno, expected) in [
-            (Errno::MFILE, true),
-            (Errno::NFILE, true),
-            (Errno::CONNABORTED, false),
-        ] {
+        for (errno, expected) in [(Errno::MFILE, true), (Errno::NFILE, true), (Errno::CONNABORTED, false)] {
             assert_eq!(is_exhausted(&io::Error::from(errno)), expected, "{errno}");
         }
     }

@@ -62,8 +62,7 @@ impl Keyring {
         let mut keyring = Self {
             generation: source.generation,
             thumbprint: source.thumbprint.as_deref().map(Box::from),
-            rule_key: (!source.tickets.reveal().is_empty())
-                .then(|| Arc::new(RuleKey::new(&source.tickets))),
+            rule_key: (!source.tickets.reveal().is_empty()).then(|| Arc::new(RuleKey::new(&source.tickets))),
             ..Self::default()
         };
         for certificate in &source.certificates {
@@ -95,10 +94,7 @@ impl Keyring {
     /// Finds the certificate of a hostname in lower case: an exact match first, then a wildcard one level up.
     pub(crate) fn find(&self, name: &str) -> Option<&Arc<CertifiedKey>> {
         let parent = || name.split_once('.').map(|(_, parent)| parent);
-        self.exact
-            .get(name)
-            .or_else(|| self.wildcards.get(parent()?))
-            .map(|entry| &entry.certified)
+        self.exact.get(name).or_else(|| self.wildcards.get(parent()?)).map(|entry| &entry.certified)
     }
 
     /// The number of hostnames and wildcards with a certificate.
@@ -113,31 +109,19 @@ impl Keyring {
     }
 }
 
-fn read(
-    certificate: &Certificate,
-    provider: &CryptoProvider,
-) -> Result<CertificateWithKey, UnusableCertificate> {
+fn read(certificate: &Certificate, provider: &CryptoProvider) -> Result<CertificateWithKey, UnusableCertificate> {
     let chain = CertificateDer::pem_slice_iter(certificate.chain.as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(|_| UnusableCertificate::Chain)?;
     let first = chain.first().ok_or(UnusableCertificate::Chain)?;
-    let (_, parsed) =
-        x509_parser::parse_x509_certificate(first).map_err(|_| UnusableCertificate::Chain)?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(first).map_err(|_| UnusableCertificate::Chain)?;
     let ends = parsed.validity().not_after.timestamp();
-    let key = PrivateKeyDer::from_pem_slice(certificate.key.reveal().as_bytes())
-        .map_err(|_| UnusableCertificate::Key)?;
-    let key = provider
-        .key_provider
-        .load_private_key(key)
-        .map_err(|_| UnusableCertificate::Key)?;
+    let key =
+        PrivateKeyDer::from_pem_slice(certificate.key.reveal().as_bytes()).map_err(|_| UnusableCertificate::Key)?;
+    let key = provider.key_provider.load_private_key(key).map_err(|_| UnusableCertificate::Key)?;
     let certified = CertifiedKey::new(chain, key);
-    certified
-        .keys_match()
-        .map_err(|_| UnusableCertificate::OtherKey)?;
-    Ok(CertificateWithKey {
-        certified: Arc::new(certified),
-        ends,
-    })
+    certified.keys_match().map_err(|_| UnusableCertificate::OtherKey)?;
+    Ok(CertificateWithKey { certified: Arc::new(certified), ends })
 }
 
 #[cfg(test)]

@@ -24,10 +24,7 @@ const BUFFER_BYTES: usize = 32 * 1024;
 
 /// Closes the sending direction of `socket`, and returns when the client has read everything or the time is up.
 pub(crate) async fn drain(socket: Socket) {
-    if let Err(error) = timeout(LIMIT, discard_input(socket))
-        .await
-        .unwrap_or(Ok(()))
-    {
+    if let Err(error) = timeout(LIMIT, discard_input(socket)).await.unwrap_or(Ok(())) {
         tracing::debug!(%error, "a client disconnected while it was still sending");
     }
 }

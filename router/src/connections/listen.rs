@@ -29,22 +29,13 @@ pub(crate) struct Listeners<L> {
 impl<L> Listeners<L> {
     /// Gives each worker one listener of each kind; `https` is empty if HTTPS is not served.
     pub(crate) fn per_worker(http: Vec<L>, https: Vec<L>) -> Vec<Self> {
-        let https = https
-            .into_iter()
-            .map(Some)
-            .chain(std::iter::repeat_with(|| None));
-        http.into_iter()
-            .zip(https)
-            .map(|(http, https)| Self { http, https })
-            .collect()
+        let https = https.into_iter().map(Some).chain(std::iter::repeat_with(|| None));
+        http.into_iter().zip(https).map(|(http, https)| Self { http, https }).collect()
     }
 }
 
 /// Binds `count` listeners to `address`; with port 0, all use the same free port.
-pub(crate) fn bind(
-    address: SocketAddr,
-    count: usize,
-) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
+pub(crate) fn bind(address: SocketAddr, count: usize) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
     // This fails if another process listens there: with `SO_REUSEPORT` alone, the two would share the clients.
     let reservation = host::port::Reservation::new(address)?;
     let address = reservation.address();
@@ -56,11 +47,7 @@ pub(crate) fn bind(
 }
 
 /// Takes over the listeners on `address` that a process holds, and binds those that are missing.
-pub(crate) fn take_over(
-    process: u32,
-    address: SocketAddr,
-    count: usize,
-) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
+pub(crate) fn take_over(process: u32, address: SocketAddr, count: usize) -> io::Result<(Vec<TcpListener>, SocketAddr)> {
     let mut listeners = host::listeners_of(process, |local| local == address)?;
     if listeners.is_empty() {
         return bind(address, count);
@@ -118,9 +105,6 @@ mod tests {
         for listener in &listeners {
             assert_eq!(listener.local_addr().unwrap(), address);
         }
-        assert_eq!(
-            bind(address, 1).unwrap_err().kind(),
-            io::ErrorKind::AddrInUse
-        );
+        assert_eq!(bind(address, 1).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     }
 }

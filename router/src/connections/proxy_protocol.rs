@@ -25,10 +25,7 @@ pub(crate) enum ParseOutcome {
     /// No header.
     Absent,
     /// A complete header of this length. `client` is `None` if the load balancer speaks for itself.
-    Whole {
-        length: usize,
-        client: Option<SocketAddr>,
-    },
+    Whole { length: usize, client: Option<SocketAddr> },
     /// Starts like a header, but is not one.
     Malformed,
 }

@@ -36,9 +36,7 @@ pub(crate) struct Tls {
 /// Omits the keys.
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls")
-            .field("current", &self.current.load())
-            .finish_non_exhaustive()
+        f.debug_struct("Tls").field("current", &self.current.load()).finish_non_exhaustive()
     }
 }
 
@@ -101,12 +99,8 @@ impl ResolvesServerCert for Tls {
 fn fallback_certificate(provider: &CryptoProvider) -> CertifiedKey {
     let key = KeyPair::generate().expect("a key needs nothing but random numbers");
     let mut params = CertificateParams::default();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, FALLBACK_NAME);
-    let certificate = params
-        .self_signed(&key)
-        .expect("a key can sign its own certificate");
+    params.distinguished_name.push(DnType::CommonName, FALLBACK_NAME);
+    let certificate = params.self_signed(&key).expect("a key can sign its own certificate");
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
     CertifiedKey::from_der(vec![certificate.der().clone()], key.into(), provider)
         .expect("the key has just been made for this certificate")

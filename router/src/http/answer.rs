@@ -37,10 +37,7 @@ pub(crate) fn health(is_ready: bool) -> Response<ResponseBody> {
     };
     let mut response = Response::new(ResponseBody::text(message));
     *response.status_mut() = status;
-    response.headers_mut().insert(
-        CONTENT_TYPE,
-        HeaderValue::from_static("text/plain; charset=utf-8"),
-    );
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response
 }
 
@@ -67,10 +64,7 @@ pub(crate) fn refuse(
     *response.status_mut() = refusal.status();
     let headers = response.headers_mut();
     headers.insert(ROUTER_ERROR, HeaderValue::from_static(refusal.code()));
-    headers.insert(
-        CONTENT_TYPE,
-        HeaderValue::from_static("text/plain; charset=utf-8"),
-    );
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     if let Some(id) = request_id {
         headers.insert(REQUEST_ID, id.clone());
     }

@@ -71,19 +71,11 @@ struct BodyTimeout {
 
 impl BodyTimeout {
     fn new(limit: Duration) -> Self {
-        Self {
-            limit,
-            timer: Box::pin(host::delay(limit)),
-            is_waiting: false,
-        }
+        Self { limit, timer: Box::pin(host::delay(limit)), is_waiting: false }
     }
 
     /// Returns `polled`, or an error once nothing has arrived for too long.
-    fn check_timeout<T>(
-        &mut self,
-        polled: Poll<T>,
-        ctx: &mut Context<'_>,
-    ) -> Poll<Result<T, BodyError>> {
+    fn check_timeout<T>(&mut self, polled: Poll<T>, ctx: &mut Context<'_>) -> Poll<Result<T, BodyError>> {
         if let Poll::Ready(value) = polled {
             self.is_waiting = false;
             return Poll::Ready(Ok(value));
@@ -91,22 +83,14 @@ impl BodyTimeout {
         if !std::mem::replace(&mut self.is_waiting, true) {
             self.timer.as_mut().reset(Instant::now() + self.limit);
         }
-        self.timer
-            .as_mut()
-            .poll(ctx)
-            .map(|()| Err(BodyError::Silent))
+        self.timer.as_mut().poll(ctx).map(|()| Err(BodyError::Silent))
     }
 }
 
 impl ResponseBody {
     /// A body that the router generates, or has cached.
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
-        Self {
-            content: Content::Text(text.into()),
-            record: None,
-            failure: None,
-            compressor: None,
-        }
+        Self { content: Content::Text(text.into()), record: None, failure: None, compressor: None }
     }
 
     /// The body of a backend's response. At its end, `connection` returns to the pool. Reading fails if nothing
@@ -179,24 +163,13 @@ impl Body for ResponseBody {
     type Data = Bytes;
     type Error = BodyError;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    fn poll_frame(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = self.get_mut();
         let mut polled = match &mut this.content {
             Content::Text(text) if text.is_empty() => Poll::Ready(None),
             Content::Text(text) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(text))))),
-            Content::Backend {
-                has_ended: true, ..
-            } => Poll::Ready(None),
-            Content::Backend {
-                incoming,
-                connection,
-                has_ended,
-                timeout,
-                copy,
-            } => {
+            Content::Backend { has_ended: true, .. } => Poll::Ready(None),
+            Content::Backend { incoming, connection, has_ended, timeout, copy } => {
                 let polled = match connection {
                     Some(connection) => connection.poll_body(incoming, ctx),
                     None => Pin::new(&mut *incoming).poll_frame(ctx),
@@ -249,9 +222,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match &self.content {
             _ if self.compressor.is_some() => SizeHint::default(),
-            Content::Text(text) => {
-                SizeHint::with_exact(u64::try_from(text.len()).unwrap_or_default())
-            }
+            Content::Text(text) => SizeHint::with_exact(u64::try_from(text.len()).unwrap_or_default()),
             Content::Backend { incoming, .. } => incoming.size_hint(),
         }
     }
@@ -265,12 +236,7 @@ impl Drop for ResponseBody {
         match &mut self.content {
             // hyper has the text as soon as it asks for it; for HEAD, it never asks.
             Content::Text(_) => record.mark_complete(),
-            Content::Backend {
-                incoming,
-                connection,
-                has_ended,
-                ..
-            } => {
+            Content::Backend { incoming, connection, has_ended, .. } => {
                 if *has_ended || incoming.is_end_stream() {
                     record.mark_complete();
                     if let Some(connection) = connection.take() {

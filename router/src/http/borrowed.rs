@@ -70,41 +70,21 @@ struct Wait {
 
 impl ClientBody {
     /// Lends `body` to a client that may have several requests on its connection.
-    pub(crate) fn new(
-        bodies: Rc<BodyRegistry>,
-        activity: Arc<Activity>,
-        body: ResponseBody,
-    ) -> Self {
+    pub(crate) fn new(bodies: Rc<BodyRegistry>, activity: Arc<Activity>, body: ResponseBody) -> Self {
         let wait = Cell::new(Some(Wait::begin(&activity)));
-        let state = Rc::new(BorrowState {
-            body: RefCell::new(Some(body)),
-            activity,
-            wait,
-        });
+        let state = Rc::new(BorrowState { body: RefCell::new(Some(body)), activity, wait });
         let number = bodies.next.get();
         bodies.next.set(number.wrapping_add(1));
-        bodies
-            .borrowed
-            .borrow_mut()
-            .insert(number, Rc::clone(&state));
-        Self::Borrowed(BorrowedBody {
-            bodies,
-            number,
-            state,
-        })
+        bodies.borrowed.borrow_mut().insert(number, Rc::clone(&state));
+        Self::Borrowed(BorrowedBody { bodies, number, state })
     }
 }
 
 impl BodyRegistry {
     /// Reclaims the bodies that clients have not read from for `limit` seconds; returns their number.
     pub(crate) fn reclaim(&self, now: u32, limit: u32) -> u64 {
-        let stalled: Vec<Rc<BorrowState>> = self
-            .borrowed
-            .borrow()
-            .values()
-            .filter(|state| state.is_stalled(now, limit))
-            .map(Rc::clone)
-            .collect();
+        let stalled: Vec<Rc<BorrowState>> =
+            self.borrowed.borrow().values().filter(|state| state.is_stalled(now, limit)).map(Rc::clone).collect();
         for state in &stalled {
             drop(state.body.borrow_mut().take());
         }
@@ -114,11 +94,7 @@ impl BodyRegistry {
 
 impl Wait {
     fn begin(activity: &Activity) -> Self {
-        Self {
-            since: activity.now(),
-            limits: 1,
-            written: activity.written(),
-        }
+        Self { since: activity.now(), limits: 1, written: activity.written() }
     }
 
     /// The state at `now`; `None` after the timeout.
@@ -149,10 +125,7 @@ impl Body for ClientBody {
     type Data = Bytes;
     type Error = BodyError;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+    fn poll_frame(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match self.get_mut() {
             Self::Given(body) => body.poll_frame_then_fail(ctx),
             Self::Borrowed(BorrowedBody { state, .. }) => {
@@ -162,9 +135,7 @@ impl Body for ClientBody {
                 };
                 let polled = Pin::new(body).poll_frame(ctx);
                 let awaits_client = polled.is_ready();
-                state
-                    .wait
-                    .set(awaits_client.then(|| Wait::begin(&state.activity)));
+                state.wait.set(awaits_client.then(|| Wait::begin(&state.activity)));
                 polled
             }
         }
@@ -185,8 +156,7 @@ impl Body for ClientBody {
             Self::Given(body) => body.size_hint(),
             Self::Borrowed(BorrowedBody { state, .. }) => {
                 let body = state.body.borrow();
-                body.as_ref()
-                    .map_or_else(SizeHint::default, Body::size_hint)
+                body.as_ref().map_or_else(SizeHint::default, Body::size_hint)
             }
         }
     }
@@ -208,19 +178,10 @@ mod tests {
 
     #[test]
     fn stream_on_a_slow_connection_gets_a_longer_but_bounded_timeout() {
-        let started = Wait {
-            since: 1,
-            limits: 1,
-            written: 0,
-        };
+        let started = Wait { since: 1, limits: 1, written: 0 };
         assert!(started.at(1 + LIMIT, LIMIT, 0).is_some());
         assert!(started.at(2 + LIMIT, LIMIT, 0).is_none());
-        assert!(
-            started
-                .at(2 + LIMIT, LIMIT, PROGRESS_MIN_BYTES - 1)
-                .is_none(),
-            "answers to pings are no progress"
-        );
+        assert!(started.at(2 + LIMIT, LIMIT, PROGRESS_MIN_BYTES - 1).is_none(), "answers to pings are no progress");
 
         let (mut wait, mut written, mut now) = (Some(started), 0, 1);
         while let Some(waiting) = wait {

@@ -94,13 +94,7 @@ impl FileCache {
             copy.headers_mut().append(name, value);
         }
         headers::forward_response(copy.headers_mut());
-        Some(Box::new(PartialFile {
-            cache: Rc::clone(self),
-            backend,
-            key,
-            length,
-            response: copy,
-        }))
+        Some(Box::new(PartialFile { cache: Rc::clone(self), backend, key, length, response: copy }))
     }
 
     fn insert(&self, backend: u64, key: FileKey, response: Response<Bytes>) {
@@ -114,9 +108,7 @@ impl FileCache {
         if total > CACHE_MAX_BYTES {
             return;
         }
-        files
-            .expires
-            .get_or_insert_with(|| Instant::now() + LIFETIME);
+        files.expires.get_or_insert_with(|| Instant::now() + LIFETIME);
         if let Entry::Vacant(entry) = files.by_backend.entry(backend).or_default().entry(key) {
             entry.insert(response);
             files.bytes = total;
@@ -141,8 +133,7 @@ impl PartialFile {
         if self.response.body().len() < self.length {
             return Some(self);
         }
-        self.cache
-            .insert(self.backend, self.key, self.response.map(Bytes::from));
+        self.cache.insert(self.backend, self.key, self.response.map(Bytes::from));
         None
     }
 }
@@ -152,18 +143,11 @@ mod tests {
     use super::*;
 
     fn key() -> Option<FileKey> {
-        FileKey::new(
-            b"/",
-            "",
-            &HeaderMap::from_iter([(HOST, HeaderValue::from_static("a.test"))]),
-        )
+        FileKey::new(b"/", "", &HeaderMap::from_iter([(HOST, HeaderValue::from_static("a.test"))]))
     }
 
     fn marked(length: usize) -> Response<String> {
-        Response::builder()
-            .header("connection", CACHEABLE)
-            .body("x".repeat(length))
-            .unwrap()
+        Response::builder().header("connection", CACHEABLE).body("x".repeat(length)).unwrap()
     }
 
     #[test]
@@ -185,11 +169,7 @@ mod tests {
         let mut missing = marked(1);
         *missing.status_mut() = StatusCode::NOT_FOUND;
 
-        for response in [
-            marked(FILE_MAX_BYTES + 1),
-            Response::new("x".to_owned()),
-            missing,
-        ] {
+        for response in [marked(FILE_MAX_BYTES + 1), Response::new("x".to_owned()), missing] {
             assert!(cache.begin(1, &response, key).is_none());
         }
     }
@@ -198,8 +178,7 @@ mod tests {
     fn concurrent_downloads_do_not_exceed_the_size_limit() {
         let (cache, now) = (Rc::<FileCache>::default(), Instant::now());
         let response = marked(FILE_MAX_BYTES);
-        let downloads =
-            Vec::from_iter((0..200).map(|backend| cache.begin(backend, &response, key)));
+        let downloads = Vec::from_iter((0..200).map(|backend| cache.begin(backend, &response, key)));
 
         for download in downloads {
             download.unwrap().append(response.body().as_bytes());

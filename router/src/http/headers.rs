@@ -9,8 +9,7 @@
 use std::net::IpAddr;
 
 use http::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, Entry, HOST, HeaderMap, HeaderName, HeaderValue,
-    TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, Entry, HOST, HeaderMap, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE,
 };
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -62,46 +61,26 @@ pub(crate) fn forward_request(
         Some(_) => extend_list(headers, origin.client),
         None => origin.client.clone(),
     };
-    let id = given(REQUEST_ID)
-        .filter(|id| is_request_id(id))
-        .cloned()
-        .unwrap_or_else(request_id);
+    let id = given(REQUEST_ID).filter(|id| is_request_id(id)).cloned().unwrap_or_else(request_id);
     headers.insert(REQUEST_ID, id.clone());
     headers.insert(HOST, origin.host.clone());
     headers.insert(FORWARDED_FOR, list);
     // A proxy that names only its scheme does not listen on our port.
-    let proxy_port =
-        (origin.is_trusted && headers.contains_key(&FORWARDED_PROTO)).then(|| public_port(headers));
+    let proxy_port = (origin.is_trusted && headers.contains_key(&FORWARDED_PROTO)).then(|| public_port(headers));
     let scheme = HeaderValue::from_static(origin.scheme);
     headers.entry(FORWARDED_PROTO).or_insert(scheme);
-    headers
-        .entry(FORWARDED_HOST)
-        .or_insert_with(|| origin.host.clone());
-    headers
-        .entry(FORWARDED_PORT)
-        .or_insert_with(|| proxy_port.unwrap_or_else(|| origin.port.clone()));
+    headers.entry(FORWARDED_HOST).or_insert_with(|| origin.host.clone());
+    headers.entry(FORWARDED_PORT).or_insert_with(|| proxy_port.unwrap_or_else(|| origin.port.clone()));
     id
 }
 
 /// Finds the visitor behind trusted proxies: the last address that is not trusted. Behind more than one proxy, the
 /// backend cannot tell that from the list, so this adds a header with it. `headers` are those for the backend.
-pub(crate) fn name_visitor(
-    headers: &mut HeaderMap,
-    is_trusted: impl Fn(IpAddr) -> bool,
-) -> Option<IpAddr> {
+pub(crate) fn name_visitor(headers: &mut HeaderMap, is_trusted: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
     let mut found = None;
     // The last address is that of the nearest proxy.
-    for (proxies, entry) in headers
-        .get(&FORWARDED_FOR)?
-        .as_bytes()
-        .rsplit(|byte| *byte == b',')
-        .enumerate()
-        .skip(1)
-    {
-        let Some(address) = std::str::from_utf8(entry)
-            .ok()
-            .and_then(common::network::forwarded_address)
-        else {
+    for (proxies, entry) in headers.get(&FORWARDED_FOR)?.as_bytes().rsplit(|byte| *byte == b',').enumerate().skip(1) {
+        let Some(address) = std::str::from_utf8(entry).ok().and_then(common::network::forwarded_address) else {
             break;
         };
         found = Some((address, proxies));
@@ -119,9 +98,7 @@ pub(crate) fn name_visitor(
 
 /// Names the authenticated user. A trusted proxy may have passed on the same header from its client.
 pub(crate) fn name_user(headers: &mut HeaderMap, user: &str) {
-    remove_all(headers, |name| {
-        name_matches(Some(name.as_ref()), FORWARDED_USER.as_ref())
-    });
+    remove_all(headers, |name| name_matches(Some(name.as_ref()), FORWARDED_USER.as_ref()));
     if !user.is_empty() {
         headers.extend(HeaderValue::try_from(user).map(|user| (FORWARDED_USER, user)));
     }
@@ -131,9 +108,7 @@ pub(crate) fn name_user(headers: &mut HeaderMap, user: &str) {
 fn public_port(headers: &HeaderMap) -> HeaderValue {
     let host = headers.get(&FORWARDED_HOST).or_else(|| headers.get(HOST));
     let named = host.and_then(|host| host.to_str().ok()?.rsplit_once(':')?.1.parse::<u16>().ok());
-    named
-        .unwrap_or_else(|| if is_forwarded_https(headers) { 443 } else { 80 })
-        .into()
+    named.unwrap_or_else(|| if is_forwarded_https(headers) { 443 } else { 80 }).into()
 }
 
 /// True if a trusted client says that the original request used HTTPS.
@@ -148,9 +123,7 @@ pub(crate) fn forward_response(headers: &mut HeaderMap) {
     // A length next to chunks is meaningless (RFC 9112, section 6.3). hyper also accepts `2, 2`; it sets the length
     // itself if the header is missing.
     let is_number = |length: &HeaderValue| length.as_bytes().iter().all(u8::is_ascii_digit);
-    if headers.contains_key(TRANSFER_ENCODING)
-        || !headers.get_all(CONTENT_LENGTH).iter().all(is_number)
-    {
+    if headers.contains_key(TRANSFER_ENCODING) || !headers.get_all(CONTENT_LENGTH).iter().all(is_number) {
         headers.remove(CONTENT_LENGTH);
     }
     remove_connection(headers);
@@ -177,12 +150,8 @@ pub(crate) fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
             prefix.is_some_and(|prefix| prefix.eq_ignore_ascii_case(http))
         })
     };
-    let protocols: Vec<&[u8]> = headers
-        .get_all(UPGRADE)
-        .iter()
-        .flat_map(tokens)
-        .filter(|protocol| !is_http(protocol))
-        .collect();
+    let protocols: Vec<&[u8]> =
+        headers.get_all(UPGRADE).iter().flat_map(tokens).filter(|protocol| !is_http(protocol)).collect();
     let protocols = HeaderValue::from_bytes(&protocols.join(&b", "[..])).ok()?;
     (!protocols.is_empty()).then_some(protocols)
 }
@@ -194,11 +163,7 @@ pub(crate) fn wants_close(headers: &HeaderMap) -> bool {
 
 /// True if `Connection` contains this option, given in lower case.
 pub(crate) fn names(headers: &HeaderMap, option: &[u8]) -> bool {
-    headers
-        .get_all(CONNECTION)
-        .iter()
-        .flat_map(tokens)
-        .any(|token| token.eq_ignore_ascii_case(option))
+    headers.get_all(CONNECTION).iter().flat_map(tokens).any(|token| token.eq_ignore_ascii_case(option))
 }
 
 /// True if the router can forward the body's framing: none, a length, or just `chunked`.
@@ -246,22 +211,13 @@ fn join_cookies(headers: &mut HeaderMap) {
     if headers.get_all(COOKIE).iter().nth(1).is_none() {
         return;
     }
-    let lines: Vec<&[u8]> = headers
-        .get_all(COOKIE)
-        .iter()
-        .map(HeaderValue::as_bytes)
-        .collect();
-    let joined = HeaderValue::from_bytes(&lines.join(&b"; "[..]))
-        .expect("joining valid values gives a valid value");
+    let lines: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+    let joined = HeaderValue::from_bytes(&lines.join(&b"; "[..])).expect("joining valid values gives a valid value");
     headers.insert(COOKIE, joined);
 }
 
 fn remove_all(headers: &mut HeaderMap, is_unwanted: impl Fn(&HeaderName) -> bool) {
-    let found: Vec<HeaderName> = headers
-        .keys()
-        .filter(|name| is_unwanted(name))
-        .cloned()
-        .collect();
+    let found: Vec<HeaderName> = headers.keys().filter(|name| is_unwanted(name)).cloned().collect();
     for name in found {
         headers.remove(name);
     }
@@ -284,17 +240,12 @@ fn is_forwarding(name: &HeaderName) -> bool {
 fn name_matches(name: Option<&[u8]>, expected: &[u8]) -> bool {
     name.is_some_and(|name| {
         name.len() == expected.len()
-            && name
-                .iter()
-                .zip(expected)
-                .all(|(found, wanted)| found == wanted || (*found == b'_' && *wanted == b'-'))
+            && name.iter().zip(expected).all(|(found, wanted)| found == wanted || (*found == b'_' && *wanted == b'-'))
     })
 }
 
 fn is_request_id(id: &HeaderValue) -> bool {
-    !id.is_empty()
-        && id.len() <= REQUEST_ID_MAX_BYTES
-        && id.as_bytes().iter().all(u8::is_ascii_graphic)
+    !id.is_empty() && id.len() <= REQUEST_ID_MAX_BYTES && id.as_bytes().iter().all(u8::is_ascii_graphic)
 }
 
 /// The trusted client's list of addresses as one line, with its own address at the end.
@@ -309,11 +260,7 @@ fn extend_list(headers: &HeaderMap, client: &HeaderValue) -> HeaderValue {
 }
 
 fn tokens(value: &HeaderValue) -> impl Iterator<Item = &[u8]> {
-    value
-        .as_bytes()
-        .split(|byte| *byte == b',')
-        .map(<[u8]>::trim_ascii)
-        .filter(|token| !token.is_empty())
+    value.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii).filter(|token| !token.is_empty())
 }
 
 #[cfg(test)]

@@ -31,10 +31,7 @@ impl HostName {
         if name.len() > HOSTNAME_MAX_BYTES {
             return Err(Refusal::NoRoute);
         }
-        let mut host = Self {
-            bytes: [0; HOSTNAME_MAX_BYTES],
-            length: name.len(),
-        };
+        let mut host = Self { bytes: [0; HOSTNAME_MAX_BYTES], length: name.len() };
         for (to, from) in host.bytes.iter_mut().zip(name) {
             match *from {
                 b'-' | b'_' | b'.' => {}
@@ -51,10 +48,7 @@ impl HostName {
     }
 
     pub(crate) fn as_str(&self) -> &str {
-        self.bytes
-            .get(..self.length)
-            .and_then(|bytes| std::str::from_utf8(bytes).ok())
-            .unwrap_or_default()
+        self.bytes.get(..self.length).and_then(|bytes| std::str::from_utf8(bytes).ok()).unwrap_or_default()
     }
 }
 
@@ -64,11 +58,7 @@ fn without_port(value: &[u8]) -> Option<&[u8]> {
         return Some(value);
     };
     let (name, port) = value.split_at(colon);
-    port.iter()
-        .skip(1)
-        .all(u8::is_ascii_digit)
-        .then_some(name)
-        .filter(|_| port.len() <= ":65535".len())
+    port.iter().skip(1).all(u8::is_ascii_digit).then_some(name).filter(|_| port.len() <= ":65535".len())
 }
 
 #[cfg(test)]
@@ -79,10 +69,7 @@ mod tests {
 
     fn check(value: &str, expected: Result<&str, Refusal>) {
         let host = HostName::parse(value.as_bytes());
-        let found = host
-            .as_ref()
-            .map(HostName::as_str)
-            .map_err(|refusal| *refusal);
+        let found = host.as_ref().map(HostName::as_str).map_err(|refusal| *refusal);
         assert_eq!(found, expected, "{value}");
     }
 
@@ -98,16 +85,7 @@ mod tests {
 
     #[test]
     fn invalid_hostnames_are_rejected() {
-        for bad in [
-            "",
-            ".",
-            ":80",
-            "a b",
-            "a@b",
-            "a.com:http",
-            "a.com:80:80",
-            "a.com/x",
-        ] {
+        for bad in ["", ".", ":80", "a b", "a@b", "a.com:http", "a.com:80:80", "a.com/x"] {
             check(bad, Err(Refusal::BadHost));
         }
         for unknown in ["[::1]:80", "bücher.example", "a*b", &"a".repeat(8192)] {

@@ -67,20 +67,12 @@ pub(crate) struct Intake {
 impl Intake {
     /// Starts with `buffered`, bytes of the first head that have already been read.
     pub(crate) fn http_1(buffered: Vec<u8>) -> Self {
-        Self {
-            position: StreamPosition::Head,
-            buffered,
-            released: 0,
-            seen: 0,
-        }
+        Self { position: StreamPosition::Head, buffered, released: 0, seen: 0 }
     }
 
     /// Starts with `buffered`, bytes that have already been read.
     pub(crate) fn http_2(buffered: Vec<u8>) -> Self {
-        Self {
-            position: StreamPosition::Anywhere,
-            ..Self::http_1(buffered)
-        }
+        Self { position: StreamPosition::Anywhere, ..Self::http_1(buffered) }
     }
 
     /// True if the next bytes must be [held](Self::buffer) instead of going straight to hyper.
@@ -90,9 +82,7 @@ impl Intake {
 
     /// True if hyper has received all bytes so far, and a head comes next.
     pub(crate) fn is_between_requests(&mut self, bypass: &Bypass) -> bool {
-        self.buffered.is_empty()
-            && self.resolve_framing(bypass).is_ok()
-            && self.position == StreamPosition::Head
+        self.buffered.is_empty() && self.resolve_framing(bypass).is_ok() && self.position == StreamPosition::Head
     }
 
     /// True if nothing more should be read.
@@ -110,11 +100,7 @@ impl Intake {
     /// # Errors
     /// If hyper asks for more after a complete head: it parsed the head differently,
     /// and the connection must end.
-    pub(crate) fn drain_into(
-        &mut self,
-        buffer: &mut ReadBuf<'_>,
-        bypass: &Bypass,
-    ) -> io::Result<bool> {
+    pub(crate) fn drain_into(&mut self, buffer: &mut ReadBuf<'_>, bypass: &Bypass) -> io::Result<bool> {
         if self.released == 0 && self.buffered.len() > self.seen {
             let buffered = std::mem::take(&mut self.buffered);
             let admitted = self.admit(&buffered, bypass);
@@ -158,10 +144,7 @@ impl Intake {
     /// True until a request's body has arrived completely.
     pub(crate) fn is_in_body(&mut self, bypass: &Bypass) -> bool {
         self.resolve_framing(bypass).is_ok()
-            && matches!(
-                self.position,
-                StreamPosition::Length(_) | StreamPosition::Chunked(_)
-            )
+            && matches!(self.position, StreamPosition::Length(_) | StreamPosition::Chunked(_))
     }
 
     /// True if the client may still be sending data that will not be used.
@@ -185,8 +168,7 @@ impl Intake {
         let length = match &mut self.position {
             StreamPosition::Head => return Ok(self.admit_head(bytes, bypass)),
             StreamPosition::Length(left) => {
-                let length =
-                    usize::try_from(*left).map_or(bytes.len(), |left| left.min(bytes.len()));
+                let length = usize::try_from(*left).map_or(bytes.len(), |left| left.min(bytes.len()));
                 *left -= u64::try_from(length).unwrap_or(*left);
                 if *left == 0 {
                     self.position = StreamPosition::Head;

@@ -65,11 +65,7 @@ impl Requests {
     }
 
     /// Serves HTTP/1; returns the socket when the connection [rests](WatchedConnection::can_park).
-    pub(crate) async fn serve_http_1(
-        self,
-        stream: ClientStream,
-        watched: &WatchedConnection,
-    ) -> Option<ClientSocket> {
+    pub(crate) async fn serve_http_1(self, stream: ClientStream, watched: &WatchedConnection) -> Option<ClientSocket> {
         let remote = self.client.remote;
         let service = service_fn(move |request| self.handle(request));
         let mut builder = http1::Builder::new();

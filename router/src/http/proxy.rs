@@ -158,9 +158,7 @@ fn finish(
         Outcome::Response(response) => (response, None),
         Outcome::Tunnel(response, tunnel) => (response, Some(tunnel)),
         Outcome::Local(response) => (*response, None),
-        Outcome::Refused(refusal, limit) => {
-            (answer::refuse(refusal, limit, record.searchable_id()), None)
-        }
+        Outcome::Refused(refusal, limit) => (answer::refuse(refusal, limit, record.searchable_id()), None),
     };
     if let Some(visit) = visit {
         visit.finish(&record, &mut response);
@@ -259,9 +257,7 @@ async fn exchange(
         match attempt(worker, record, &chosen, prepared, &mut failed).await {
             Ok(answer) => {
                 let key = || prepared.outgoing.file_key(record);
-                let copy = worker
-                    .file_cache
-                    .begin(chosen.backend.number, &answer.response, key);
+                let copy = worker.file_cache.begin(chosen.backend.number, &answer.response, key);
                 return Ok(ResponseSource::Backend(answer, copy));
             }
             Err(Attempt::Final(refusal)) => return Err(refusal),
@@ -308,10 +304,7 @@ async fn attempt(
         Ok(response) => {
             backend.reach.clear();
             record.on_response(&response, at.elapsed());
-            Ok(BackendResponse {
-                response,
-                connection,
-            })
+            Ok(BackendResponse { response, connection })
         }
         Err(failure) => {
             if was_idle {
@@ -328,11 +321,7 @@ async fn attempt(
 /// Sends a request and waits for the head of its response, as long as the backend may be alive.
 async fn send(
     worker: &Rc<Worker>,
-    ChosenBackend {
-        backend,
-        at,
-        answer_limit,
-    }: &ChosenBackend,
+    ChosenBackend { backend, at, answer_limit }: &ChosenBackend,
     outgoing: &mut OutgoingRequest,
     connection: &mut BackendConnection,
     failed: &mut FailedAttempts,
@@ -380,11 +369,7 @@ fn give_up(backend: &Backend, failed: &mut FailedAttempts) -> Attempt {
 }
 
 /// Decides whether a request that got no response may be sent again.
-fn decide_retry(
-    outgoing: &mut OutgoingRequest,
-    mut failure: SendFailure,
-    failed: &mut FailedAttempts,
-) -> Attempt {
+fn decide_retry(outgoing: &mut OutgoingRequest, mut failure: SendFailure, failed: &mut FailedAttempts) -> Attempt {
     let unsent = failure.take_message();
     let was_sent_before = unsent.is_none() && std::mem::replace(&mut failed.was_sent, true);
     let error = failure.error();
@@ -413,10 +398,7 @@ fn respond(
     idle_limit: Option<Duration>,
     copy: Option<Box<PartialFile>>,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let BackendResponse {
-        response,
-        mut connection,
-    } = answer;
+    let BackendResponse { response, mut connection } = answer;
     let (mut parts, body) = response.into_parts();
     if parts.status.is_informational() {
         return Err(Refusal::BackendProtocol);
@@ -426,9 +408,7 @@ fn respond(
         && !upload.is_complete.get()
     {
         // A backend that closes its connection will not read the rest of the request, and the client should know.
-        is_last = upload.has_ended.get()
-            || parts.version < Version::HTTP_11
-            || headers::wants_close(&parts.headers);
+        is_last = upload.has_ended.get() || parts.version < Version::HTTP_11 || headers::wants_close(&parts.headers);
         connection.detach();
     }
     headers::forward_response(&mut parts.headers);
@@ -437,8 +417,5 @@ fn respond(
         parts.headers.insert(CONNECTION, close);
     }
     parts.version = Version::HTTP_11;
-    Ok(Response::from_parts(
-        parts,
-        ResponseBody::backend(body, connection, idle_limit, copy),
-    ))
+    Ok(Response::from_parts(parts, ResponseBody::backend(body, connection, idle_limit, copy)))
 }

@@ -74,11 +74,7 @@ struct Head {
 
 impl Record {
     /// Boxed, because it moves many times with its request and response.
-    pub(crate) fn begin<B>(
-        worker: &Rc<Worker>,
-        client: &Rc<Client>,
-        request: &Request<B>,
-    ) -> Box<Self> {
+    pub(crate) fn begin<B>(worker: &Rc<Worker>, client: &Rc<Client>, request: &Request<B>) -> Box<Self> {
         let is_multiplexed = request.version() == http::Version::HTTP_2;
         client.activity.on_request(is_multiplexed);
         let head = worker.log.is_some().then(|| Head {
@@ -202,9 +198,7 @@ impl Record {
 
     /// True while the client may still be sending its request.
     pub(crate) fn is_uploading(&self) -> bool {
-        self.upload
-            .as_ref()
-            .is_some_and(|upload| !upload.is_complete.get())
+        self.upload.as_ref().is_some_and(|upload| !upload.is_complete.get())
     }
 
     /// Waits until all output for the client has reached the kernel.
@@ -278,10 +272,7 @@ impl Record {
     /// Called when a tunnel has ended, with the bytes of each direction.
     pub(crate) fn on_tunnel_end(&mut self, from_client: u64, from_backend: u64) {
         let upload = Upload::default();
-        upload.progress.set(Progress {
-            bytes: from_client,
-            is_awaited: false,
-        });
+        upload.progress.set(Progress { bytes: from_client, is_awaited: false });
         self.upload = Some(Rc::new(upload));
         self.bytes_out = from_backend;
     }
@@ -324,8 +315,7 @@ impl Record {
                 _ => duration,
             },
             // Planned maintenance should not wake anyone.
-            is_error: status.is_server_error() && self.refusal != Some(Refusal::Maintenance)
-                || self.is_aborted,
+            is_error: status.is_server_error() && self.refusal != Some(Refusal::Maintenance) || self.is_aborted,
             bytes_in,
             bytes_out: self.bytes_out,
         };
@@ -333,17 +323,15 @@ impl Record {
     }
 
     fn record_trouble(&self, backend: &Backend, status: StatusCode, duration: Duration) {
-        let has_timed_out = status == StatusCode::GATEWAY_TIMEOUT
-            || self.status.is_none() && duration >= GIVEN_UP_AFTER;
+        let has_timed_out =
+            status == StatusCode::GATEWAY_TIMEOUT || self.status.is_none() && duration >= GIVEN_UP_AFTER;
         if has_timed_out && self.upstream.is_none() && !self.is_uploading() {
             backend.trouble.record_timeout(self.started + duration);
         }
         if (has_timed_out || status.is_server_error())
             && let Some(head) = self.head.as_ref().filter(|head| head.method == Method::GET)
         {
-            backend
-                .trouble
-                .record_error(head.uri.path(), self.started + duration);
+            backend.trouble.record_error(head.uri.path(), self.started + duration);
         }
     }
 
@@ -395,10 +383,7 @@ impl Drop for Record {
             self.worker.pool.put(in_flight.backend(), connection, now);
         }
         self.release_slot();
-        let bytes_in = self
-            .upload
-            .as_ref()
-            .map_or(0, |upload| upload.progress.get().bytes);
+        let bytes_in = self.upload.as_ref().map_or(0, |upload| upload.progress.get().bytes);
         self.count(status, duration, bytes_in);
         if let Some(line) = self.line(status, duration, bytes_in)
             && let Some(log) = &self.worker.log

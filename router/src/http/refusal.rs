@@ -201,22 +201,17 @@ impl Refusal {
             | Self::QueueFull
             | Self::Maintenance
             | Self::Removed => StatusCode::SERVICE_UNAVAILABLE,
-            Self::BackendRefused
-            | Self::BackendClosed
-            | Self::BackendProtocol
-            | Self::BackendHeadTooLarge => StatusCode::BAD_GATEWAY,
-            Self::BackendUnreachable | Self::BackendOverloaded | Self::BackendTimeout => {
-                StatusCode::GATEWAY_TIMEOUT
+            Self::BackendRefused | Self::BackendClosed | Self::BackendProtocol | Self::BackendHeadTooLarge => {
+                StatusCode::BAD_GATEWAY
             }
+            Self::BackendUnreachable | Self::BackendOverloaded | Self::BackendTimeout => StatusCode::GATEWAY_TIMEOUT,
         }
     }
 
     /// The explanation for people.
     pub(crate) fn message(self) -> &'static str {
         match self {
-            Self::BadRequest => {
-                "This is not an HTTP request. If it was TLS: the port for HTTP does not accept it."
-            }
+            Self::BadRequest => "This is not an HTTP request. If it was TLS: the port for HTTP does not accept it.",
             Self::NeedsTls => "This port expects HTTPS, but the request used plain HTTP.",
             Self::BadVersion => "This router supports only HTTP/1.0, HTTP/1.1 and HTTP/2.",
             Self::BadMethod => "This router does not support CONNECT.",
@@ -234,25 +229,19 @@ impl Refusal {
                  than 256 lines."
             }
             Self::BadLength => "The Content-Length of the request is not a single number.",
-            Self::BadTransferCoding => {
-                "Only `Transfer-Encoding: chunked` is supported, and only with HTTP/1.1."
-            }
+            Self::BadTransferCoding => "Only `Transfer-Encoding: chunked` is supported, and only with HTTP/1.1.",
             Self::BadBody => "The body of the request ended early, or its chunks are malformed.",
             Self::NoHost => "The request names no host.",
             Self::BadHost => "The Host header is not a hostname with an optional port.",
             Self::HostMismatch => "The request names more than one host.",
-            Self::NoTable => {
-                "This router has just started and has no routing table yet. Try again soon."
-            }
+            Self::NoTable => "This router has just started and has no routing table yet. Try again soon.",
             Self::NoRoute => "No application has this hostname.",
             Self::NoBackend => "The application has no running instance.",
             Self::DataMissing => {
                 "The application is not running, because its data is missing. `pm status` shows its \
                  developers how to restore it."
             }
-            Self::HoldExpired => {
-                "The application is switching to another release, which took too long."
-            }
+            Self::HoldExpired => "The application is switching to another release, which took too long.",
             Self::BackendRefused => "The application did not accept a connection.",
             Self::BackendUnreachable => "The machine of the application does not answer.",
             Self::BackendOverloaded => "The application is too slow for its load: scale it.",
@@ -269,12 +258,8 @@ impl Refusal {
             Self::NotHttp => "This application does not speak HTTP: connect to its own port.",
             Self::AddressDenied => "This application does not accept requests from your address.",
             Self::LoginRequired => "This application needs a password or a login.",
-            Self::BadTicket => {
-                "Could not sign you in. Allow cookies, and open the application again."
-            }
-            Self::BodyTooLarge => {
-                "The body of the request is larger than this application accepts."
-            }
+            Self::BadTicket => "Could not sign you in. Allow cookies, and open the application again.",
+            Self::BodyTooLarge => "The body of the request is larger than this application accepts.",
             Self::RateLimited => "Your address has sent too many requests. Try again later.",
             Self::QueueFull => "The application is busy. Try again soon.",
             Self::Maintenance => "This application is down for maintenance. Try again soon.",
@@ -283,10 +268,7 @@ impl Refusal {
 
     /// True if the request belongs to no application, so it may be a health check of the router.
     pub(crate) fn is_unrouted(self) -> bool {
-        matches!(
-            self,
-            Self::NoHost | Self::NoTable | Self::NoRoute | Self::Removed
-        )
+        matches!(self, Self::NoHost | Self::NoTable | Self::NoRoute | Self::Removed)
     }
 
     /// True if the connection must not be reused.

@@ -33,10 +33,8 @@ pub(crate) fn resolve_host(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
             if authority.as_str().contains('@') {
                 return Err(Refusal::BadHost);
             }
-            let matches = host_header.is_none_or(|host| {
-                host.as_bytes()
-                    .eq_ignore_ascii_case(authority.as_str().as_bytes())
-            });
+            let matches =
+                host_header.is_none_or(|host| host.as_bytes().eq_ignore_ascii_case(authority.as_str().as_bytes()));
             if !matches {
                 return Err(Refusal::HostMismatch);
             }
@@ -47,11 +45,7 @@ pub(crate) fn resolve_host(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
         return Err(Refusal::NoHost);
     }
     if parts.uri.authority().is_some() {
-        let path = parts
-            .uri
-            .path_and_query()
-            .cloned()
-            .unwrap_or_else(|| PathAndQuery::from_static("/"));
+        let path = parts.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
         parts.uri = Uri::from(path);
     }
     Ok(host)
@@ -59,10 +53,7 @@ pub(crate) fn resolve_host(parts: &mut Parts) -> Result<HeaderValue, Refusal> {
 
 /// True if repeating the request has no further effect (RFC 9110, section 9.2.2).
 pub(crate) fn is_idempotent(method: &Method) -> bool {
-    matches!(
-        *method,
-        Method::GET | Method::HEAD | Method::OPTIONS | Method::TRACE | Method::PUT | Method::DELETE
-    )
+    matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS | Method::TRACE | Method::PUT | Method::DELETE)
 }
 
 #[cfg(test)]
@@ -78,9 +69,7 @@ mod tests {
         }
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
         let resolved = resolve_host(&mut parts);
-        let found = resolved
-            .as_ref()
-            .map(|host| (host.to_str().unwrap(), parts.uri.to_string()));
+        let found = resolved.as_ref().map(|host| (host.to_str().unwrap(), parts.uri.to_string()));
         match expected {
             Ok((host, path)) => assert_eq!(found, Ok((host, path.to_owned())), "{target}"),
             Err(refusal) => assert_eq!(resolved, Err(refusal), "{target} {hosts:?}"),

@@ -39,9 +39,7 @@ pub(crate) struct Upload {
 impl Upload {
     /// True once the client has sent more than the application accepts.
     pub(crate) fn is_too_large(&self) -> bool {
-        self.limit
-            .get()
-            .is_some_and(|limit| self.progress.get().bytes > limit)
+        self.limit.get().is_some_and(|limit| self.progress.get().bytes > limit)
     }
 }
 
@@ -92,16 +90,8 @@ impl Body for RequestBody {
     type Data = Bytes;
     type Error = UploadError;
 
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, UploadError>>> {
-        let Self::Stream {
-            incoming,
-            upload,
-            activity,
-        } = self.get_mut()
-        else {
+    fn poll_frame(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, UploadError>>> {
+        let Self::Stream { incoming, upload, activity } = self.get_mut() else {
             return Poll::Ready(None);
         };
         let polled = Pin::new(&mut *incoming).poll_frame(ctx);
@@ -127,9 +117,7 @@ impl Body for RequestBody {
             return Poll::Ready(Some(Err(UploadError::TooLarge)));
         }
         // Trailers are dropped: some servers treat them like headers.
-        polled
-            .map_ok(|frame| Frame::data(frame.into_data().unwrap_or_default()))
-            .map_err(UploadError::Client)
+        polled.map_ok(|frame| Frame::data(frame.into_data().unwrap_or_default())).map_err(UploadError::Client)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -152,10 +140,7 @@ impl Drop for RequestBody {
         if let Self::Stream { upload, .. } = self {
             upload.has_ended.set(true);
             let bytes = upload.progress.get().bytes;
-            upload.progress.set(Progress {
-                bytes,
-                is_awaited: false,
-            });
+            upload.progress.set(Progress { bytes, is_awaited: false });
         }
     }
 }

@@ -19,10 +19,7 @@ pub(crate) struct AccessRequest {
 
 impl AccessRequest {
     fn is_exempt(&self, guard: &Guard) -> bool {
-        let is_open = guard
-            .open_paths
-            .iter()
-            .any(|open| is_below(&self.path, open));
+        let is_open = guard.open_paths.iter().any(|open| is_below(&self.path, open));
         is_open && is_unambiguous(&self.path) || guard.preflights && self.is_preflight
     }
 }
@@ -33,10 +30,7 @@ pub(crate) fn check_address(restrictions: &Restrictions, address: IpAddr) -> Res
         return Err(Refusal::AddressDenied);
     }
     let mut lists = restrictions.networks.iter();
-    lists
-        .all(|list| list.iter().any(|network| network.contains(address)))
-        .then_some(())
-        .ok_or(Refusal::AddressDenied)
+    lists.all(|list| list.iter().any(|network| network.contains(address))).then_some(()).ok_or(Refusal::AddressDenied)
 }
 
 /// The visitor's name at the application that gets the request; none if it needs no name. The error is a guard that

@@ -7,8 +7,8 @@ use common::rules::compression::{MIN_BYTES, accepts_gzip, compresses_well};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{
-    ACCEPT_ENCODING, ACCEPT_RANGES, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH,
-    CONTENT_TYPE, COOKIE, ETAG, VARY,
+    ACCEPT_ENCODING, ACCEPT_RANGES, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE,
+    COOKIE, ETAG, VARY,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
@@ -16,23 +16,14 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 const LEVEL: Compression = Compression::new(3);
 
 /// Headers of responses that are already encoded, or that describe their exact bytes.
-const EXACT_BODY_HEADERS: [&str; 7] = [
-    "content-encoding",
-    "content-range",
-    "content-md5",
-    "content-digest",
-    "repr-digest",
-    "digest",
-    "trailer",
-];
+const EXACT_BODY_HEADERS: [&str; 7] =
+    ["content-encoding", "content-range", "content-md5", "content-digest", "repr-digest", "digest", "trailer"];
 
 /// True if the response to a request may be compressed.
 ///
 /// Another site could send requests with the visitor's credentials, and guess secrets from the sizes (BREACH).
 pub(crate) fn is_wanted(request: &HeaderMap) -> bool {
-    let is_cross_site = request
-        .get("sec-fetch-site")
-        .is_some_and(|site| site == "cross-site" || site == "same-site");
+    let is_cross_site = request.get("sec-fetch-site").is_some_and(|site| site == "cross-site" || site == "same-site");
     let has_credentials = request.contains_key(COOKIE) || request.contains_key(AUTHORIZATION);
     accepts_gzip(values(request, ACCEPT_ENCODING)) && !(is_cross_site && has_credentials)
 }
@@ -43,9 +34,7 @@ pub(crate) fn should_compress(status: StatusCode, response: &HeaderMap) -> bool 
     matches!(status.as_u16(), 200..=203 | 207 | 400..)
         && length.is_none_or(|length| length >= MIN_BYTES)
         && values(response, CONTENT_TYPE).any(compresses_well)
-        && !EXACT_BODY_HEADERS
-            .iter()
-            .any(|name| response.contains_key(*name))
+        && !EXACT_BODY_HEADERS.iter().any(|name| response.contains_key(*name))
         && !has_token(response, CACHE_CONTROL, "no-transform")
 }
 
@@ -57,10 +46,7 @@ pub(crate) fn vary(response: &mut HeaderMap) {
 }
 
 fn values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
-    headers
-        .get_all(name)
-        .into_iter()
-        .filter_map(|value| value.to_str().ok())
+    headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok())
 }
 
 fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
@@ -77,9 +63,7 @@ impl Compressor {
         response.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         response.remove(CONTENT_LENGTH);
         response.remove(ACCEPT_RANGES);
-        if let Some(tag) = response
-            .get_mut(ETAG)
-            .filter(|tag| !tag.as_bytes().starts_with(b"W/"))
+        if let Some(tag) = response.get_mut(ETAG).filter(|tag| !tag.as_bytes().starts_with(b"W/"))
             && let Ok(weak) = HeaderValue::from_bytes(&[b"W/", tag.as_bytes()].concat())
         {
             *tag = weak;

@@ -28,19 +28,14 @@ impl Limiter {
             requests: limits.rate.map(|rate| Mutex::new(RateLimit::new(rate))),
             guesses: Mutex::new(RateLimit::new(GUESS_RATE)),
             address_guesses: Mutex::new(RateLimit::new(ADDRESS_GUESS_RATE)),
-            running: limits
-                .concurrent
-                .map(|count| Arc::new(Semaphore::new(count as usize))),
+            running: limits.concurrent.map(|count| Arc::new(Semaphore::new(count as usize))),
             waiting: Semaphore::new(limits.queue as usize),
         }
     }
 
     /// Counts a request against the rate of its address.
     pub(crate) fn count(&self, address: IpAddr, now: Instant) -> Result<(), Refusal> {
-        let is_allowed = self
-            .requests
-            .as_ref()
-            .is_none_or(|rate| lock(rate).take(RateKey::of(address), now));
+        let is_allowed = self.requests.as_ref().is_none_or(|rate| lock(rate).take(RateKey::of(address), now));
         is_allowed.then_some(()).ok_or(Refusal::RateLimited)
     }
 
@@ -60,19 +55,12 @@ impl Limiter {
 
     /// The time until an address is within all rates again.
     pub(crate) fn wait(&self, address: IpAddr, name: &str, now: Instant) -> Duration {
-        let wait = self
-            .requests
-            .as_ref()
-            .map(|rate| lock(rate).wait(RateKey::of(address), now));
-        self.guess_wait(address, name, now)
-            .max(wait.unwrap_or_default())
+        let wait = self.requests.as_ref().map(|rate| lock(rate).wait(RateKey::of(address), now));
+        self.guess_wait(address, name, now).max(wait.unwrap_or_default())
     }
 
     /// Waits for a turn, first come, first served. The request counts as in progress until the permit is dropped.
-    pub(crate) async fn acquire_slot(
-        &self,
-        timeout: Duration,
-    ) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+    pub(crate) async fn acquire_slot(&self, timeout: Duration) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
         let Some(running) = &self.running else {
             return Ok(None);
         };

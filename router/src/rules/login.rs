@@ -27,11 +27,7 @@ fn session_cookie(application: ApplicationId) -> String {
 /// The user of the visitor's session.
 pub(crate) fn user(guard: &Guard, visitor: &Visitor) -> Option<String> {
     let cookie = visitor.cookie(&session_cookie(guard.application))?;
-    let session: VisitorSession = visitor
-        .arrival
-        .key
-        .as_ref()?
-        .read(SignedFor::Session(&visitor.origin()), cookie)?;
+    let session: VisitorSession = visitor.arrival.key.as_ref()?.read(SignedFor::Session(&visitor.origin()), cookie)?;
     // The console may know of a revocation sooner than this router.
     let missed = usize::try_from(guard.login?.saturating_sub(session.login)).ok()?;
     let revoked = &guard.revoked_users[guard.revoked_users.len().checked_sub(missed)?..];
@@ -44,12 +40,7 @@ pub(crate) fn user(guard: &Guard, visitor: &Visitor) -> Option<String> {
 }
 
 /// Begins a login that returns to `next`; returns the path at the console. `secret` must be unpredictable.
-pub(crate) fn begin(
-    guard: &Guard,
-    visitor: &mut Visitor,
-    next: String,
-    secret: &str,
-) -> Option<String> {
+pub(crate) fn begin(guard: &Guard, visitor: &mut Visitor, next: String, secret: &str) -> Option<String> {
     // Several tabs may sign in at once.
     let secret = visitor.cookie(STATE_COOKIE).unwrap_or(secret).to_owned();
     visitor.set_cookie(STATE_COOKIE, &secret, STATE_AGE);
@@ -59,10 +50,7 @@ pub(crate) fn begin(
         next,
         state: Digest::of(secret.as_bytes()).into(),
     };
-    Some(format!(
-        "{ENTER_PATH}?{}",
-        serde_urlencoded::to_string(request).ok()?
-    ))
+    Some(format!("{ENTER_PATH}?{}", serde_urlencoded::to_string(request).ok()?))
 }
 
 /// Exchanges a ticket for a session; returns the URL to continue at.
@@ -75,11 +63,7 @@ pub(crate) fn finish(visitor: &mut Visitor, ticket: &str) -> Option<String> {
         return None;
     }
     let cookie = key.sign(SignedFor::Session(&origin), &session);
-    visitor.set_cookie(
-        &session_cookie(session.application),
-        &cookie,
-        session.expires.since(visitor.arrival.time),
-    );
+    visitor.set_cookie(&session_cookie(session.application), &cookie, session.expires.since(visitor.arrival.time));
     Some(format!("{origin}/{}", next.strip_prefix('/')?))
 }
 
@@ -107,10 +91,7 @@ mod tests {
         let signed = key.sign(SignedFor::Session("https://a.test"), &session);
         let user = |host: &str, application, login, time| {
             let cookie = format!("__Host-pm_router_session_{application}={signed}");
-            let mut headers = HeaderMap::from_iter([
-                (HOST, host.parse().unwrap()),
-                (COOKIE, cookie.parse().unwrap()),
-            ]);
+            let mut headers = HeaderMap::from_iter([(HOST, host.parse().unwrap()), (COOKIE, cookie.parse().unwrap())]);
             let arrival = Arrival {
                 address: [127, 0, 0, 1].into(),
                 is_secure: true,

@@ -19,10 +19,6 @@ pub(crate) fn blocking(restrictions: &Restrictions, address: IpAddr) -> Option<&
 }
 
 /// Until when a request that maintenance keeps out may wait; none if it must not.
-pub(crate) fn hold_until(
-    restrictions: &Restrictions,
-    address: IpAddr,
-    arrived: Instant,
-) -> Option<Instant> {
+pub(crate) fn hold_until(restrictions: &Restrictions, address: IpAddr, arrived: Instant) -> Option<Instant> {
     Some(arrived + blocking(restrictions, address)?.hold?.duration())
 }

@@ -10,20 +10,13 @@ use node::rule_key::SignedFor;
 use super::visitor::Visitor;
 
 /// The `WWW-Authenticate` header.
-pub(crate) const CHALLENGE: HeaderValue =
-    HeaderValue::from_static("Basic realm=\"Restricted\", charset=\"UTF-8\"");
+pub(crate) const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"Restricted\", charset=\"UTF-8\"");
 
 /// The wrong passwords of one address for one name. A page with an old password sends one per asset.
-pub(crate) const GUESS_RATE: RequestRate = RequestRate {
-    count: 60,
-    per: Span::seconds(600),
-};
+pub(crate) const GUESS_RATE: RequestRate = RequestRate { count: 60, per: Span::seconds(600) };
 
 /// The same for all names together: ten colleagues in one office.
-pub(crate) const ADDRESS_GUESS_RATE: RequestRate = RequestRate {
-    count: 600,
-    ..GUESS_RATE
-};
+pub(crate) const ADDRESS_GUESS_RATE: RequestRate = RequestRate { count: 600, ..GUESS_RATE };
 
 /// As long as a session of the login.
 const SESSION_AGE: Span = Span::seconds(12 * 3600);
@@ -35,21 +28,10 @@ pub(crate) fn claimed_name(visitor: &Visitor) -> Option<String> {
 
 /// The user and password of a request, with a colon between them.
 fn credentials(visitor: &Visitor) -> Option<String> {
-    let (scheme, encoded) = visitor
-        .authorization
-        .as_ref()?
-        .to_str()
-        .ok()?
-        .split_once(' ')?;
-    let bytes = STANDARD
-        .decode(encoded.trim())
-        .ok()
-        .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let (scheme, encoded) = visitor.authorization.as_ref()?.to_str().ok()?.split_once(' ')?;
+    let bytes = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
     // Python's `requests` sends Latin-1.
-    Some(
-        String::from_utf8(bytes)
-            .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect()),
-    )
+    Some(String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect()))
 }
 
 /// The user whose password the visitor has sent.
@@ -58,8 +40,7 @@ pub(crate) fn user(guard: &Guard, visitor: &Visitor) -> Option<String> {
     let (user, password) = credentials.split_once(':')?;
     let signature = guard.passwords.get(user).map_or("", |known| known.reveal());
     let key = visitor.arrival.key.as_ref()?;
-    key.verifies(SignedFor::Password(user), password, signature)
-        .then(|| user.to_owned())
+    key.verifies(SignedFor::Password(user), password, signature).then(|| user.to_owned())
 }
 
 fn session_cookie(guard: &Guard) -> String {

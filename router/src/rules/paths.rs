@@ -2,11 +2,7 @@
 
 /// True if a path has `..` in any spelling that a server might resolve, and so could leave its prefix.
 pub(crate) fn has_traversal(path: &str) -> bool {
-    let path = path
-        .to_ascii_lowercase()
-        .replace("%2e", ".")
-        .replace("%2f", "/")
-        .replace("%5c", "/");
+    let path = path.to_ascii_lowercase().replace("%2e", ".").replace("%2f", "/").replace("%5c", "/");
     // Tomcat ignores what follows a semicolon.
     path.split(['/', '\\', ';']).any(|name| name == "..")
 }

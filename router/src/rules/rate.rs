@@ -53,8 +53,7 @@ impl RateLimit {
 
     /// The time until the address may send a request; zero if it may now.
     pub(crate) fn wait(&self, key: RateKey, now: Instant) -> Duration {
-        self.next_refill(key, now)
-            .saturating_duration_since(now + self.period)
+        self.next_refill(key, now).saturating_duration_since(now + self.period)
     }
 
     /// Counts a request; false if it is above the limit.
@@ -91,10 +90,7 @@ mod tests {
 
     use super::*;
 
-    const TEN: RequestRate = RequestRate {
-        count: 10,
-        per: Span::seconds(1),
-    };
+    const TEN: RequestRate = RequestRate { count: 10, per: Span::seconds(1) };
 
     #[test]
     fn ipv6_subnet_gets_one_burst_and_then_the_steady_rate() {
@@ -102,10 +98,7 @@ mod tests {
 
         let allowed = (0..5000).filter(|ms| {
             let address = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, *ms);
-            limit.take(
-                RateKey::of(address.into()),
-                start + Duration::from_millis((*ms).into()),
-            )
+            limit.take(RateKey::of(address.into()), start + Duration::from_millis((*ms).into()))
         });
 
         assert_eq!(allowed.count(), 10 + 49);
@@ -115,10 +108,7 @@ mod tests {
     fn many_addresses_neither_fill_the_memory_nor_lock_others_out() {
         let (mut limit, now) = (RateLimit::new(TEN), Instant::now());
 
-        assert!(
-            (0..250_000_u32)
-                .all(|number| limit.take(RateKey::of(number.to_be_bytes().into()), now))
-        );
+        assert!((0..250_000_u32).all(|number| limit.take(RateKey::of(number.to_be_bytes().into()), now)));
         assert!(limit.recent.len() + limit.older.len() <= 2 * ADDRESSES_MAX);
     }
 }

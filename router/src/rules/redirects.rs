@@ -16,23 +16,14 @@ pub(crate) fn permanent(method: &Method) -> StatusCode {
 const PATH_MAX_BYTES: usize = 4096;
 
 /// The status and the target of the first line that matches a URL, for a type that is mounted at `prefix`.
-pub(crate) fn find(
-    redirects: &[Redirect],
-    uri: &Uri,
-    prefix: &str,
-) -> Option<(StatusCode, String)> {
+pub(crate) fn find(redirects: &[Redirect], uri: &Uri, prefix: &str) -> Option<(StatusCode, String)> {
     if redirects.is_empty() || uri.path().len() > PATH_MAX_BYTES {
         return None;
     }
     let names = names(uri.path().strip_prefix(prefix)?);
-    let (redirect, mut target) = redirects
-        .iter()
-        .find_map(|one| Some((one, one.target(&names)?)))?;
+    let (redirect, mut target) = redirects.iter().find_map(|one| Some((one, one.target(&names)?)))?;
     if redirect.ends_with_splat() && uri.path().ends_with('/') && !target.ends_with('/') {
         target.push('/');
     }
-    Some((
-        StatusCode::from_u16(redirect.status).ok()?,
-        with_query(&with_prefix(prefix, &target), uri.query()),
-    ))
+    Some((StatusCode::from_u16(redirect.status).ok()?, with_query(&with_prefix(prefix, &target), uri.query())))
 }

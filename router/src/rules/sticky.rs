@@ -17,11 +17,7 @@ pub(super) fn cookie_name(route: &Route) -> String {
 
 /// The instance that the visitor has had so far.
 pub(crate) fn instance(cookie: &str, visitor: &Visitor) -> Option<InstanceId> {
-    visitor
-        .arrival
-        .key
-        .as_ref()?
-        .read(SignedFor::Instance, visitor.cookie(cookie)?)
+    visitor.arrival.key.as_ref()?.read(SignedFor::Instance, visitor.cookie(cookie)?)
 }
 
 /// Makes the visitor stay with the instance that has responded.

@@ -39,12 +39,7 @@ pub(crate) struct Visitor {
 impl Visitor {
     /// Reads a request, and removes the router's cookies from it.
     pub(crate) fn take_from(headers: &mut HeaderMap, arrival: Arrival) -> Self {
-        let text = |name| {
-            headers
-                .get(name)
-                .and_then(|value| value.to_str().ok())
-                .unwrap_or_default()
-        };
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         Self {
             arrival,
             host: text(HOST).to_ascii_lowercase(),
@@ -62,44 +57,27 @@ impl Visitor {
 
     /// The same with another hostname.
     pub(crate) fn origin_at(&self, hostname: &str) -> String {
-        let scheme = if self.arrival.is_secure {
-            "https"
-        } else {
-            "http"
-        };
+        let scheme = if self.arrival.is_secure { "https" } else { "http" };
         let port = self.host.find(':').map_or("", |colon| &self.host[colon..]);
         format!("{scheme}://{hostname}{port}")
     }
 
     /// The value of one of the router's cookies.
     pub(crate) fn cookie(&self, name: &str) -> Option<&str> {
-        let mut matching = self
-            .cookies
-            .iter()
-            .filter_map(|cookie| cookie.strip_prefix(self.prefix()));
+        let mut matching = self.cookies.iter().filter_map(|cookie| cookie.strip_prefix(self.prefix()));
         matching.find_map(|cookie| cookie.strip_prefix(name)?.strip_prefix('='))
     }
 
     /// Sets one of them with the response.
     pub(crate) fn set_cookie(&mut self, name: &str, value: &str, age: Span) {
         let (prefix, age) = (self.prefix(), age.duration().as_secs());
-        let secure = if self.arrival.is_secure {
-            "; Secure"
-        } else {
-            ""
-        };
-        let cookie = format!(
-            "{prefix}{name}={value}; Path=/; Max-Age={age}; HttpOnly; SameSite=Lax{secure}"
-        );
+        let secure = if self.arrival.is_secure { "; Secure" } else { "" };
+        let cookie = format!("{prefix}{name}={value}; Path=/; Max-Age={age}; HttpOnly; SameSite=Lax{secure}");
         self.new_cookies.extend(HeaderValue::try_from(cookie));
     }
 
     fn prefix(&self) -> &'static str {
-        if self.arrival.is_secure {
-            SECURE_PREFIX
-        } else {
-            PREFIX
-        }
+        if self.arrival.is_secure { SECURE_PREFIX } else { PREFIX }
     }
 }
 
@@ -109,19 +87,12 @@ fn take_cookies(headers: &mut HeaderMap) -> Vec<String> {
         return Vec::new();
     };
     let is_ours = |cookie: &&[u8]| {
-        [PREFIX, SECURE_PREFIX]
-            .iter()
-            .any(|prefix| cookie.trim_ascii().starts_with(prefix.as_bytes()))
+        [PREFIX, SECURE_PREFIX].iter().any(|prefix| cookie.trim_ascii().starts_with(prefix.as_bytes()))
     };
-    let (ours, others): (Vec<_>, Vec<_>) = line
-        .as_bytes()
-        .split(|byte| *byte == b';')
-        .partition(is_ours);
+    let (ours, others): (Vec<_>, Vec<_>) = line.as_bytes().split(|byte| *byte == b';').partition(is_ours);
     match HeaderValue::from_bytes(others.join(&b';').trim_ascii()) {
         Ok(rest) if !rest.is_empty() => headers.insert(COOKIE, rest),
         _ => headers.remove(COOKIE),
     };
-    ours.iter()
-        .map(|cookie| String::from_utf8_lossy(cookie.trim_ascii()).into_owned())
-        .collect()
+    ours.iter().map(|cookie| String::from_utf8_lossy(cookie.trim_ascii()).into_owned()).collect()
 }

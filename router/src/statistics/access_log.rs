@@ -56,10 +56,7 @@ impl AccessLog {
     /// Opens the log in `directory` and starts its writer, which runs until [`end`](Self::end).
     pub(crate) fn open(directory: &Path) -> Result<(Self, std::thread::JoinHandle<()>), OpenError> {
         let path = directory.join(FILE_NAME);
-        let failed = |source| OpenError {
-            path: path.clone(),
-            source,
-        };
+        let failed = |source| OpenError { path: path.clone(), source };
         let file = LogFile::open(path.clone()).map_err(failed)?;
         let (entries, queue) = sync_channel(QUEUE_CHUNKS);
         let writer = std::thread::Builder::new()
@@ -107,16 +104,8 @@ struct LineBuffer {
 
 impl Lines {
     pub(crate) fn new(log: AccessLog) -> Self {
-        let buffer = LineBuffer {
-            bytes: Vec::new(),
-            count: 0,
-            clock: line::Clock::default(),
-            flushed_at: None,
-        };
-        Self {
-            log,
-            buffer: RefCell::new(buffer),
-        }
+        let buffer = LineBuffer { bytes: Vec::new(), count: 0, clock: line::Clock::default(), flushed_at: None };
+        Self { log, buffer: RefCell::new(buffer) }
     }
 
     /// Adds a line; `now` decides whether the batch is due.
@@ -125,9 +114,7 @@ impl Lines {
         let LineBuffer { bytes, clock, .. } = &mut *buffer;
         line.write(clock, bytes);
         buffer.count += 1;
-        let is_due = buffer
-            .flushed_at
-            .is_none_or(|last| now.saturating_duration_since(last) >= FLUSH_INTERVAL);
+        let is_due = buffer.flushed_at.is_none_or(|last| now.saturating_duration_since(last) >= FLUSH_INTERVAL);
         if is_due || buffer.bytes.len() >= CHUNK_BYTES {
             self.send_chunk(&mut buffer, now);
         }

@@ -14,9 +14,7 @@ use prometheus_client::registry::Registry;
 
 use crate::connections::keyring::Keyring;
 use crate::http::refusal::Refusal;
-use crate::statistics::{
-    BUCKETS, Counter, RouteCounters, RouteLabels, RouteStatistics, WorkerStatistics,
-};
+use crate::statistics::{BUCKETS, Counter, RouteCounters, RouteLabels, RouteStatistics, WorkerStatistics};
 use crate::worker::Shared;
 
 const PREFIX: &str = "pm_router";
@@ -41,8 +39,7 @@ pub(crate) fn scraper(shared: &Arc<Shared>) -> Arc<dyn Fn(Names) -> String + Sen
             Names::Shown => &shown,
         };
         let mut text = String::new();
-        if let Err(error) = prometheus_client::encoding::text::encode_registry(&mut text, registry)
-        {
+        if let Err(error) = prometheus_client::encoding::text::encode_registry(&mut text, registry) {
             tracing::error!(%error, "could not encode the router's metrics");
         }
         text
@@ -87,9 +84,7 @@ impl Series<'_> {
 fn series(routes: &[Arc<RouteStatistics>], names: Names) -> BTreeMap<Labels<'_>, Series<'_>> {
     let mut all = BTreeMap::new();
     for route in routes {
-        let series = all
-            .entry(labels(&route.labels, names))
-            .or_insert_with(|| Series(Vec::new()));
+        let series = all.entry(labels(&route.labels, names)).or_insert_with(|| Series(Vec::new()));
         series.0.push(route);
     }
     all
@@ -114,17 +109,9 @@ fn encode_requests(
         }
     }
     let sums: [Described<RouteCounters>; 3] = [
-        (
-            "requests_aborted",
-            "Requests that ended before their response was complete",
-            |counters| &counters.aborted,
-        ),
-        ("request_bytes", "Bytes of request bodies", |counters| {
-            &counters.bytes_in
-        }),
-        ("response_bytes", "Bytes of response bodies", |counters| {
-            &counters.bytes_out
-        }),
+        ("requests_aborted", "Requests that ended before their response was complete", |counters| &counters.aborted),
+        ("request_bytes", "Bytes of request bodies", |counters| &counters.bytes_in),
+        ("response_bytes", "Bytes of response bodies", |counters| &counters.bytes_out),
     ];
     for (name, help, sum) in sums {
         let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
@@ -144,10 +131,7 @@ fn encode_requests(
     Ok(())
 }
 
-fn encode_refusals(
-    encoder: &mut DescriptorEncoder<'_>,
-    workers: &[WorkerStatistics],
-) -> Result<(), fmt::Error> {
+fn encode_refusals(encoder: &mut DescriptorEncoder<'_>, workers: &[WorkerStatistics]) -> Result<(), fmt::Error> {
     let mut metric = encoder.encode_descriptor(
         "refusals",
         "Errors that the router generated, by code",
@@ -163,52 +147,20 @@ fn encode_refusals(
 
 fn encode_workers(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<(), fmt::Error> {
     let counters: [Described<WorkerStatistics>; 10] = [
-        ("connections_accepted", "Client connections", |worker| {
-            &worker.connections_accepted
+        ("connections_accepted", "Client connections", |worker| &worker.connections_accepted),
+        ("connections_timed_out", "Client connections closed after a timeout", |worker| &worker.connections_timed_out),
+        ("connections_evicted", "Idle client connections closed to make room for new ones", |worker| {
+            &worker.connections_evicted
         }),
-        (
-            "connections_timed_out",
-            "Client connections closed after a timeout",
-            |worker| &worker.connections_timed_out,
-        ),
-        (
-            "connections_evicted",
-            "Idle client connections closed to make room for new ones",
-            |worker| &worker.connections_evicted,
-        ),
-        (
-            "responses_stalled",
-            "Responses aborted because an HTTP/2 client stopped reading",
-            |worker| &worker.responses_stalled,
-        ),
-        (
-            "tls_handshakes",
-            "TLS handshakes that succeeded",
-            |worker| &worker.handshakes,
-        ),
-        (
-            "tls_handshakes_failed",
-            "TLS handshakes that failed",
-            |worker| &worker.handshakes_failed,
-        ),
-        (
-            "backend_connections",
-            "Connection attempts to backends",
-            |worker| &worker.backend_connections,
-        ),
-        ("retries", "Repeated attempts to send a request", |worker| {
-            &worker.retries
+        ("responses_stalled", "Responses aborted because an HTTP/2 client stopped reading", |worker| {
+            &worker.responses_stalled
         }),
-        (
-            "ejections",
-            "Backends ejected because they could not be reached",
-            |worker| &worker.ejections,
-        ),
-        (
-            "readmissions",
-            "Ejected backends that accept connections again",
-            |worker| &worker.readmissions,
-        ),
+        ("tls_handshakes", "TLS handshakes that succeeded", |worker| &worker.handshakes),
+        ("tls_handshakes_failed", "TLS handshakes that failed", |worker| &worker.handshakes_failed),
+        ("backend_connections", "Connection attempts to backends", |worker| &worker.backend_connections),
+        ("retries", "Repeated attempts to send a request", |worker| &worker.retries),
+        ("ejections", "Backends ejected because they could not be reached", |worker| &worker.ejections),
+        ("readmissions", "Ejected backends that accept connections again", |worker| &worker.readmissions),
     ];
     for (name, help, pick) in counters {
         let metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
@@ -225,46 +177,28 @@ fn encode_workers(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Resul
 }
 
 fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<(), fmt::Error> {
-    let difference = |up: fn(&WorkerStatistics) -> &Counter,
-                      down: fn(&WorkerStatistics) -> &Counter| {
+    let difference = |up: fn(&WorkerStatistics) -> &Counter, down: fn(&WorkerStatistics) -> &Counter| {
         let down = sum(&shared.statistics, down);
         sum(&shared.statistics, up).saturating_sub(down)
     };
-    let held = shared
-        .statistics
-        .iter()
-        .map(|worker| worker.requests_held.load(Ordering::Relaxed))
-        .sum();
+    let held = shared.statistics.iter().map(|worker| worker.requests_held.load(Ordering::Relaxed)).sum();
     let gauges = [
         (
             "connections_open",
             "Open client connections without tunnels",
-            difference(
-                |worker| &worker.connections_accepted,
-                |worker| &worker.connections_closed,
-            ),
+            difference(|worker| &worker.connections_accepted, |worker| &worker.connections_closed),
         ),
         (
             "connections_idle",
             "Open client connections that have been idle for some seconds",
-            difference(
-                |worker| &worker.connections_parked,
-                |worker| &worker.connections_resumed,
-            ),
+            difference(|worker| &worker.connections_parked, |worker| &worker.connections_resumed),
         ),
         (
             "tunnels_open",
             "Upgraded connections",
-            difference(
-                |worker| &worker.tunnels_opened,
-                |worker| &worker.tunnels_closed,
-            ),
+            difference(|worker| &worker.tunnels_opened, |worker| &worker.tunnels_closed),
         ),
-        (
-            "requests_held",
-            "Requests that are waiting for a backend",
-            held,
-        ),
+        ("requests_held", "Requests that are waiting for a backend", held),
         (
             "requests_in_flight",
             "Requests and tunnels that are in progress at backends",
@@ -280,24 +214,14 @@ fn encode_levels(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result
 fn encode_table(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<(), fmt::Error> {
     let table = shared.tables.current.load();
     let routes = u64::try_from(table.len()).unwrap_or(u64::MAX);
-    gauge(
-        encoder,
-        "table_generation",
-        "The generation of this router's newest routing table",
-        table.generation.0,
-    )?;
+    gauge(encoder, "table_generation", "The generation of this router's newest routing table", table.generation.0)?;
     gauge(
         encoder,
         "table_applied",
         "The generation of the routing table that all workers use",
         shared.tables.applied().0,
     )?;
-    gauge(
-        encoder,
-        "table_routes",
-        "Hostnames and wildcards in the routing table",
-        routes,
-    )?;
+    gauge(encoder, "table_routes", "Hostnames and wildcards in the routing table", routes)?;
     gauge(
         encoder,
         "pacemaker_contact",
@@ -313,10 +237,7 @@ fn encode_table(encoder: &mut DescriptorEncoder<'_>, shared: &Shared) -> Result<
     metric.encode_gauge(&shared.tables.staleness().as_secs_f64())
 }
 
-fn encode_certificates(
-    encoder: &mut DescriptorEncoder<'_>,
-    keyring: &Keyring,
-) -> Result<(), fmt::Error> {
+fn encode_certificates(encoder: &mut DescriptorEncoder<'_>, keyring: &Keyring) -> Result<(), fmt::Error> {
     let names = u64::try_from(keyring.len()).unwrap_or(u64::MAX);
     gauge(
         encoder,
@@ -324,12 +245,7 @@ fn encode_certificates(
         "The generation of this router's newest certificates",
         keyring.generation.0,
     )?;
-    gauge(
-        encoder,
-        "certificate_names",
-        "Hostnames and wildcards that have a certificate",
-        names,
-    )?;
+    gauge(encoder, "certificate_names", "Hostnames and wildcards that have a certificate", names)?;
     let Some(ends) = keyring.first_end() else {
         return Ok(());
     };
@@ -345,11 +261,9 @@ fn labels(labels: &RouteLabels, names: Names) -> Labels<'_> {
     let instance_type = ("instance_type", labels.instance_type.as_str());
     match names {
         Names::Hidden => vec![instance_type],
-        Names::Shown => vec![
-            ("workspace", &labels.workspace),
-            ("application", &labels.application_name),
-            instance_type,
-        ],
+        Names::Shown => {
+            vec![("workspace", &labels.workspace), ("application", &labels.application_name), instance_type]
+        }
     }
 }
 
@@ -361,12 +275,7 @@ fn counter(mut metric: MetricEncoder<'_>, value: u64) -> Result<(), fmt::Error> 
     metric.encode_counter(&value, None::<&Exemplar<[(&str, &str); 0], u64>>)
 }
 
-fn gauge(
-    encoder: &mut DescriptorEncoder<'_>,
-    name: &str,
-    help: &str,
-    value: u64,
-) -> Result<(), fmt::Error> {
+fn gauge(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> Result<(), fmt::Error> {
     let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     metric.encode_gauge(&value)
 }
@@ -376,16 +285,13 @@ fn histogram(mut metric: MetricEncoder<'_>, series: &Series<'_>) -> Result<(), f
     for index in 0..=BUCKETS.len() {
         // Bounds in microseconds are exact as floats. The last bucket is unbounded; without it, Prometheus calculates
         // no quantiles.
-        let bound = BUCKETS.get(index).map_or(f64::INFINITY, |us| {
-            f64::from(u32::try_from(*us).unwrap_or(u32::MAX)) * MICROSECONDS
-        });
+        let bound = BUCKETS
+            .get(index)
+            .map_or(f64::INFINITY, |us| f64::from(u32::try_from(*us).unwrap_or(u32::MAX)) * MICROSECONDS);
         buckets.push((bound, series.sum(|counters| &counters.durations[index])));
     }
     let count = buckets.iter().map(|(_, count)| count).sum();
-    #[expect(
-        clippy::cast_precision_loss,
-        reason = "a sum of times is shown, not calculated with"
-    )]
+    #[expect(clippy::cast_precision_loss, reason = "a sum of times is shown, not calculated with")]
     let sum = series.sum(|counters| &counters.duration_sum_us) as f64 * MICROSECONDS;
     metric.encode_histogram::<[(&str, &str); 0]>(sum, count, &buckets, None)
 }

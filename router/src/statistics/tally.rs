@@ -52,11 +52,7 @@ common::debug_fields!(TallySender);
 
 impl Tallies {
     pub(crate) fn new(subject: Subject, workers: usize, reader: TallySender) -> Self {
-        Self {
-            subject,
-            workers: (0..workers).map(|_| OnceLock::new()).collect(),
-            reader,
-        }
+        Self { subject, workers: (0..workers).map(|_| OnceLock::new()).collect(), reader }
     }
 
     /// Counts a request that `worker` has handled.
@@ -64,8 +60,7 @@ impl Tallies {
         let tally = self.workers[worker].get_or_init(|| Arc::new(Tally::new(self.subject.clone())));
         tally.add(ended);
         // Sequentially consistent with `take`: either `take` reads what was just added, or the copy is sent again.
-        if !tally.is_queued.load(Ordering::SeqCst) && !tally.is_queued.swap(true, Ordering::SeqCst)
-        {
+        if !tally.is_queued.load(Ordering::SeqCst) && !tally.is_queued.swap(true, Ordering::SeqCst) {
             self.reader.send(tally);
         }
     }
@@ -80,8 +75,7 @@ impl TallySender {
 
     fn send(&self, tally: &Arc<Tally>) {
         // Requests to the API belong to no application.
-        if tally.subject.application != ApplicationId(0) && self.0.send(Arc::clone(tally)).is_err()
-        {
+        if tally.subject.application != ApplicationId(0) && self.0.send(Arc::clone(tally)).is_err() {
             tracing::trace!("dropped request counts: their reader is gone");
         }
     }
@@ -148,20 +142,11 @@ mod tests {
 
     use super::*;
 
-    const ENDED: FinishedRequest = FinishedRequest {
-        duration: Duration::from_millis(5),
-        is_error: false,
-        bytes_in: 10,
-        bytes_out: 100,
-    };
+    const ENDED: FinishedRequest =
+        FinishedRequest { duration: Duration::from_millis(5), is_error: false, bytes_in: 10, bytes_out: 100 };
 
     fn subject(application: u64) -> Subject {
-        Subject {
-            application: ApplicationId(application),
-            instance_type: None,
-            version: None,
-            instance: None,
-        }
+        Subject { application: ApplicationId(application), instance_type: None, version: None, instance: None }
     }
 
     #[test]
@@ -202,10 +187,7 @@ mod tests {
                 let tallies = &tallies;
                 scope.spawn(move || (0..REQUESTS).for_each(|_| tallies.count(worker, ENDED)))
             });
-            while !workers
-                .iter()
-                .all(std::thread::ScopedJoinHandle::is_finished)
-            {
+            while !workers.iter().all(std::thread::ScopedJoinHandle::is_finished) {
                 counters(Span(0), &mut sample);
             }
         });

@@ -51,10 +51,7 @@ pub(crate) struct TableFile {
 
 impl TableFile {
     pub(crate) fn in_directory(directory: &Path) -> Self {
-        Self {
-            path: directory.join("routes.json"),
-            unsynced: directory.join("routes.new.json"),
-        }
+        Self { path: directory.join("routes.json"), unsynced: directory.join("routes.new.json") }
     }
 
     /// Loads the newest table of `cluster` (empty: any); `None` if there is none or none is readable.
@@ -79,10 +76,8 @@ impl TableFile {
 
     /// Records that a pacemaker has responded, so that the next start knows the age of its table.
     pub(crate) fn record_contact(&self) {
-        let touched = File::options()
-            .write(true)
-            .open(&self.unsynced)
-            .and_then(|file| file.set_modified(SystemTime::now()));
+        let touched =
+            File::options().write(true).open(&self.unsynced).and_then(|file| file.set_modified(SystemTime::now()));
         match touched {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 tracing::debug!(%error, "could not record the contact with a pacemaker");
@@ -116,20 +111,14 @@ impl TableFile {
         encode(table)
             .and_then(|bytes| std::fs::write(&temporary, bytes))
             .and_then(|()| std::fs::rename(&temporary, &self.unsynced))
-            .map_err(|source| SaveError {
-                path: self.unsynced.clone(),
-                source,
-            })
+            .map_err(|source| SaveError { path: self.unsynced.clone(), source })
     }
 
     /// Replaces the table, and returns when it is synced to disk.
     pub(crate) fn save(&self, table: &RoutingTable) -> Result<(), SaveError> {
         encode(table)
             .and_then(|bytes| host::write_private(&self.path, &bytes))
-            .map_err(|source| SaveError {
-                path: self.path.clone(),
-                source,
-            })
+            .map_err(|source| SaveError { path: self.path.clone(), source })
     }
 }
 
@@ -159,10 +148,7 @@ fn load(path: &Path) -> Option<RoutingTable> {
 }
 
 fn encode(table: &RoutingTable) -> std::io::Result<Vec<u8>> {
-    Ok(serde_json::to_vec(&SerializedTable {
-        format: FORMAT,
-        table,
-    })?)
+    Ok(serde_json::to_vec(&SerializedTable { format: FORMAT, table })?)
 }
 
 #[cfg(test)]
@@ -178,10 +164,7 @@ mod tests {
         assert_eq!(file.load(""), None);
 
         for generation in 1..3 {
-            let table = RoutingTable {
-                generation: Generation(generation),
-                ..RoutingTable::default()
-            };
+            let table = RoutingTable { generation: Generation(generation), ..RoutingTable::default() };
             file.save(&table).unwrap();
             assert_eq!(file.load(""), Some(table));
         }
@@ -191,10 +174,7 @@ mod tests {
     fn newer_of_the_two_files_is_used() {
         let directory = tempfile::tempdir().unwrap();
         let file = TableFile::in_directory(directory.path());
-        let table = |generation| RoutingTable {
-            generation: Generation(generation),
-            ..RoutingTable::default()
-        };
+        let table = |generation| RoutingTable { generation: Generation(generation), ..RoutingTable::default() };
         file.save(&table(1)).unwrap();
         file.save_unsynced(&table(2)).unwrap();
         assert_eq!(file.load(""), Some(table(2)));

@@ -54,19 +54,13 @@ pub(crate) struct CompiledWeight {
 impl CompiledRoute {
     /// The route of this hostname for a visitor who has drawn this number.
     pub(crate) fn for_bucket(self: &Arc<Self>, bucket: u64) -> &Arc<Self> {
-        let weighted = self
-            .weighted
-            .as_ref()
-            .filter(|weighted| bucket < weighted.percent);
+        let weighted = self.weighted.as_ref().filter(|weighted| bucket < weighted.percent);
         weighted.map_or(self, |weighted| &weighted.route)
     }
 
     /// The route for a path of this hostname. `path` is only called if that matters.
     pub(crate) fn for_path<'a>(self: &Arc<Self>, path: impl Fn() -> &'a str) -> &Arc<Self> {
-        let matched = self
-            .paths
-            .iter()
-            .find(|(prefix, _)| is_below(path(), prefix));
+        let matched = self.paths.iter().find(|(prefix, _)| is_below(path(), prefix));
         matched.map_or(self, |(_, route)| route)
     }
 }

@@ -26,34 +26,17 @@ use crate::upstream::select::{self, Candidate};
 use crate::worker::Worker;
 
 /// Forwards a connection until it ends.
-pub(super) async fn serve(
-    worker: &Worker,
-    stream: TcpStream,
-    tls: Arc<ServerConfig>,
-) -> io::Result<()> {
-    let (remote, local, limits) = (
-        stream.peer_addr()?,
-        stream.local_addr()?,
-        worker.shared.limits,
-    );
+pub(super) async fn serve(worker: &Worker, stream: TcpStream, tls: Arc<ServerConfig>) -> io::Result<()> {
+    let (remote, local, limits) = (stream.peer_addr()?, stream.local_addr()?, worker.shared.limits);
     let (route, service) = find(worker, local.port())?;
-    let rules = route
-        .rules
-        .as_ref()
-        .ok_or_else(|| refused(Refusal::NoRoute))?;
+    let rules = route.rules.as_ref().ok_or_else(|| refused(Refusal::NoRoute))?;
     access::check_address(&rules.spec.restrictions, remote.ip()).map_err(refused)?;
     maintenance::check(&rules.spec.restrictions, remote.ip()).map_err(refused)?;
-    rules
-        .limiter
-        .count(remote.ip(), Instant::now())
-        .map_err(refused)?;
+    rules.limiter.count(remote.ip(), Instant::now()).map_err(refused)?;
 
     // Both sockets note what is written to them, which is all that passes.
     let activity = Arc::new(Activity::new(Arc::clone(&worker.clock), limits.timeouts));
-    let tracked = |stream| TrackedSocket {
-        stream,
-        activity: Arc::clone(&activity),
-    };
+    let tracked = |stream| TrackedSocket { stream, activity: Arc::clone(&activity) };
     let mut client = if service.tls {
         let handshake = tls_handshake(worker, route.application, tracked(stream), tls);
         timeout(Duration::from_secs(limits.timeouts.head.into()), handshake).await??
@@ -61,33 +44,19 @@ pub(super) async fn serve(
         ClientSocket::Plain(tracked(stream))
     };
     let started = Instant::now();
-    let (mut backend, in_flight, service) =
-        timeout(limits.hold, connect(worker, service.port)).await??;
+    let (mut backend, in_flight, service) = timeout(limits.hold, connect(worker, service.port)).await??;
     let duration = started.elapsed();
     if service.proxy {
-        backend
-            .write_all(proxy_header(remote, local).as_bytes())
-            .await?;
+        backend.write_all(proxy_header(remote, local).as_bytes()).await?;
     }
     backend.flush().await?;
-    let mut backend = TrackedSocket {
-        stream: backend,
-        activity: Arc::clone(&activity),
-    };
+    let mut backend = TrackedSocket { stream: backend, activity: Arc::clone(&activity) };
     let copied = tokio::select! {
         copied = copy_bidirectional(&mut client, &mut backend) => copied,
         () = activity.until_idle(route.timeouts.idle) => Err(io::ErrorKind::TimedOut.into()),
     };
     let (bytes_in, bytes_out) = copied.as_ref().copied().unwrap_or_default();
-    in_flight.backend().tallies.count(
-        worker.index,
-        FinishedRequest {
-            duration,
-            is_error: false,
-            bytes_in,
-            bytes_out,
-        },
-    );
+    in_flight.backend().tallies.count(worker.index, FinishedRequest { duration, is_error: false, bytes_in, bytes_out });
     copied.map(drop)
 }
 
@@ -97,9 +66,7 @@ fn refused(refusal: Refusal) -> io::Error {
 
 fn find(worker: &Worker, port: u16) -> io::Result<(Arc<CompiledRoute>, TcpService)> {
     let route = worker.with_table(|table| table.ports.get(&port).cloned());
-    let service = route
-        .as_ref()
-        .and_then(|route| route.rules.as_ref()?.spec.tcp);
+    let service = route.as_ref().and_then(|route| route.rules.as_ref()?.spec.tcp);
     route.zip(service).ok_or_else(|| refused(Refusal::NoRoute))
 }
 
@@ -112,11 +79,7 @@ async fn tls_handshake(
 ) -> io::Result<ClientSocket> {
     let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await?;
     let owner = |name: &str| worker.with_table(|table| Some(table.lookup(name)?.application));
-    if start
-        .client_hello()
-        .server_name()
-        .is_some_and(|name| owner(name) != Some(application))
-    {
+    if start.client_hello().server_name().is_some_and(|name| owner(name) != Some(application)) {
         return Err(refused(Refusal::NoRoute));
     }
     Ok(ClientSocket::Tls(Box::new(start.into_stream(tls).await?)))
@@ -128,14 +91,10 @@ async fn connect(worker: &Worker, port: u16) -> io::Result<(Stream, InFlight, Tc
     loop {
         let changed = worker.table_changed.notified();
         let (route, service) = find(worker, port)?;
-        let chosen = select::choose(
-            route.backends.len(),
-            worker.random.next(),
-            |index| match &route.backends[index] {
-                backend if failed.contains(&backend.number) => Candidate::Excluded,
-                backend => Candidate::Usable(backend.in_flight()),
-            },
-        );
+        let chosen = select::choose(route.backends.len(), worker.random.next(), |index| match &route.backends[index] {
+            backend if failed.contains(&backend.number) => Candidate::Excluded,
+            backend => Candidate::Usable(backend.in_flight()),
+        });
         if chosen.is_none() && route.hold {
             changed.await;
             continue;
@@ -143,11 +102,8 @@ async fn connect(worker: &Worker, port: u16) -> io::Result<(Stream, InFlight, Tc
         let in_flight = InFlight::begin(route, chosen.ok_or_else(|| refused(Refusal::NoBackend))?);
         let backend = in_flight.backend();
         backend.wake().await;
-        if let Ok(Ok(stream)) = timeout(
-            worker.shared.limits.connect,
-            dial(&worker.shared.dialer, backend.destination(), service.to),
-        )
-        .await
+        if let Ok(Ok(stream)) =
+            timeout(worker.shared.limits.connect, dial(&worker.shared.dialer, backend.destination(), service.to)).await
         {
             return Ok((stream, in_flight, service));
         }
@@ -157,16 +113,11 @@ async fn connect(worker: &Worker, port: u16) -> io::Result<(Stream, InFlight, Tc
 
 /// Connects to a port in an own network, or else to the allocated one.
 async fn dial(dialer: &Dialer, to: Destination, inner_port: Option<u16>) -> io::Result<Stream> {
-    match (
-        dialer.connect(Destination { inner_port, ..to }).await,
-        inner_port,
-    ) {
+    match (dialer.connect(Destination { inner_port, ..to }).await, inner_port) {
         // The forwarders of older releases read the port from the connection.
         (Err(error), Some(port)) if error.kind() == io::ErrorKind::ConnectionRefused => {
             let mut stream = dialer.connect(to.address.into()).await?;
-            stream
-                .write_all(&[&PORT_PREAMBLE[..], &port.to_be_bytes()].concat())
-                .await?;
+            stream.write_all(&[&PORT_PREAMBLE[..], &port.to_be_bytes()].concat()).await?;
             Ok(stream)
         }
         (connected, _) => connected,
@@ -176,9 +127,5 @@ async fn dial(dialer: &Dialer, to: Destination, inner_port: Option<u16>) -> io::
 fn proxy_header(remote: SocketAddr, local: SocketAddr) -> String {
     let (from, to) = (remote.ip().to_canonical(), local.ip().to_canonical());
     let family = if from.is_ipv4() { 4 } else { 6 };
-    format!(
-        "PROXY TCP{family} {from} {to} {} {}\r\n",
-        remote.port(),
-        local.port()
-    )
+    format!("PROXY TCP{family} {from} {to} {} {}\r\n", remote.port(), local.port())
 }

@@ -44,11 +44,7 @@ pub(crate) struct Backend {
 
 impl Backend {
     pub(crate) const fn destination(&self) -> Destination {
-        Destination {
-            address: self.address,
-            instance: Some(self.instance),
-            inner_port: None,
-        }
+        Destination { address: self.address, instance: Some(self.instance), inner_port: None }
     }
 
     /// True if [`wake`](Self::wake) must be called before a request.
@@ -103,8 +99,7 @@ impl Backend {
 
     /// Takes over what a newer table says about this backend.
     pub(crate) fn update(&self, source: &common::routing_table::Backend) {
-        self.is_overloaded
-            .store(source.is_overloaded, Ordering::Relaxed);
+        self.is_overloaded.store(source.is_overloaded, Ordering::Relaxed);
     }
 
     /// True if the table says that it drops connections because it is too slow. Its machine is alive then.

@@ -93,18 +93,11 @@ impl BackendStream {
 
     /// A stream that may become a tunnel, where failed writes are errors.
     pub(crate) fn for_upgrade(stream: Stream, state: Arc<StreamState>) -> Self {
-        Self {
-            may_be_tunnel: true,
-            ..Self::new(stream, state)
-        }
+        Self { may_be_tunnel: true, ..Self::new(stream, state) }
     }
 
     /// Writes `slices`. If a request starts, the first piece starts with its head.
-    fn poll_slices(
-        &mut self,
-        ctx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_slices(&mut self, ctx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         ready!(self.poll_head(ctx))?;
         if let (Some(target), Some(first)) = (self.state.take_target(), slices.first()) {
             self.head = with_target(first, &target);
@@ -188,11 +181,7 @@ fn fix_version(answer: &mut [u8]) -> bool {
 }
 
 impl AsyncRead for BackendStream {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(self: Pin<&mut Self>, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         while this.state.is_answer_next.load(Ordering::Relaxed) {
             let before = buffer.filled().len();
@@ -220,11 +209,7 @@ impl AsyncRead for BackendStream {
 }
 
 impl AsyncWrite for BackendStream {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.get_mut().poll_slices(ctx, &[IoSlice::new(bytes)])
     }
 
@@ -283,10 +268,7 @@ mod tests {
         );
         check("HTTP/1.2 200 OK\r\n\r\n", Some("HTTP/1.1 200 OK\r\n\r\n"));
         check("HTTP/1.0 200 OK\r\n\r\ntransfer-encoding: no", None);
-        check(
-            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
-            None,
-        );
+        check("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", None);
         check("HTTP/2 200", None);
         check("HTT", None);
     }

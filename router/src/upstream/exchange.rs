@@ -72,9 +72,7 @@ impl fmt::Debug for BackendConnection {
             Driver::Task => "task",
             Driver::Ended => "ended",
         };
-        f.debug_struct("BackendConnection")
-            .field("driver", &driver)
-            .finish_non_exhaustive()
+        f.debug_struct("BackendConnection").field("driver", &driver).finish_non_exhaustive()
     }
 }
 
@@ -98,12 +96,7 @@ impl BackendConnection {
         let stream = BackendStream::for_upgrade(stream, Arc::clone(&state));
         let (sender, connection) = builder().handshake(TokioIo::new(stream)).await?;
         spawn(connection.with_upgrades());
-        Ok(Self {
-            mesh: Generation(0),
-            sender: Sender::Http1(sender),
-            driver: Driver::Task,
-            state,
-        })
+        Ok(Self { mesh: Generation(0), sender: Sender::Http1(sender), driver: Driver::Task, state })
     }
 
     /// Starts HTTP/2 on a new connection.
@@ -126,9 +119,7 @@ impl BackendConnection {
     pub(crate) fn is_ready(&mut self) -> bool {
         self.driver.drive(&mut Context::from_waker(Waker::noop()));
         match (&self.sender, &self.driver) {
-            (Sender::Http1(sender), Driver::Inline(_)) => {
-                sender.is_ready() && !self.state.is_last()
-            }
+            (Sender::Http1(sender), Driver::Inline(_)) => sender.is_ready() && !self.state.is_last(),
             (Sender::Http1(_), Driver::Task | Driver::Ended) => false,
             (Sender::Http2(http2), _) => http2.sender.is_ready(),
         }
@@ -157,9 +148,7 @@ impl BackendConnection {
             // Tokio's budget made it return early, nothing would wake it again.
             response: unconstrained(match &mut self.sender {
                 Sender::Http1(sender) => Either::Left(sender.try_send_request(request)),
-                Sender::Http2(http2) => {
-                    Either::Right(Box::pin(http2.sender.try_send_request(request)))
-                }
+                Sender::Http2(http2) => Either::Right(Box::pin(http2.sender.try_send_request(request))),
             }),
             driver: &mut self.driver,
             timer: tokio::time::sleep_until(chosen_at + limit.min(CHECK_INTERVAL)),
@@ -202,11 +191,7 @@ fn spawn(connection: impl Future<Output = hyper::Result<()>> + 'static) {
 
 impl Driver {
     /// Polls something that the connection produces, and drives the connection if that is not ready yet.
-    fn poll_output<T>(
-        &mut self,
-        ctx: &mut Context<'_>,
-        mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
-    ) -> Poll<T> {
+    fn poll_output<T>(&mut self, ctx: &mut Context<'_>, mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
         if matches!(self, Self::Task) {
             return poll(ctx);
         }

@@ -30,10 +30,7 @@ impl Http2Connection {
             .await?;
         // The request gets any error of the connection.
         tasks.execute(connection);
-        Ok(Self {
-            sender,
-            _tasks: tasks.0.drop_guard(),
-        })
+        Ok(Self { sender, _tasks: tasks.0.drop_guard() })
     }
 }
 

@@ -67,10 +67,7 @@ impl Pool {
             return;
         };
         if slot.idle.len() < IDLE_MAX && connection.mesh == self.mesh.get() {
-            slot.idle.push(Idle {
-                connection,
-                since: now,
-            });
+            slot.idle.push(Idle { connection, since: now });
         }
     }
 
@@ -103,34 +100,22 @@ impl Pool {
             if slots.len() <= backend.slot {
                 slots.resize_with(backend.slot + 1, || None);
             }
-            let existing = before
-                .get_mut(backend.slot)
-                .and_then(Option::take)
-                .filter(|slot| slot.number == backend.number);
-            slots[backend.slot] = Some(existing.unwrap_or_else(|| Slot {
-                number: backend.number,
-                idle: Vec::new(),
-                is_ejected: false,
-            }));
+            let existing =
+                before.get_mut(backend.slot).and_then(Option::take).filter(|slot| slot.number == backend.number);
+            slots[backend.slot] =
+                Some(existing.unwrap_or_else(|| Slot { number: backend.number, idle: Vec::new(), is_ejected: false }));
         }
     }
 
     /// Closes connections that have been idle for too long.
     pub(crate) fn sweep(&self, now: Instant) {
         for slot in self.slots.borrow_mut().iter_mut().flatten() {
-            slot.idle
-                .retain(|idle| now.saturating_duration_since(idle.since) <= IDLE_LIMIT);
+            slot.idle.retain(|idle| now.saturating_duration_since(idle.since) <= IDLE_LIMIT);
         }
     }
 }
 
 /// The slot of `backend`, if the worker's table names it.
-fn slot_mut<'slots>(
-    slots: &'slots mut [Option<Slot>],
-    backend: &Backend,
-) -> Option<&'slots mut Slot> {
-    slots
-        .get_mut(backend.slot)
-        .and_then(Option::as_mut)
-        .filter(|slot| slot.number == backend.number)
+fn slot_mut<'slots>(slots: &'slots mut [Option<Slot>], backend: &Backend) -> Option<&'slots mut Slot> {
+    slots.get_mut(backend.slot).and_then(Option::as_mut).filter(|slot| slot.number == backend.number)
 }

@@ -59,20 +59,11 @@ struct FailureStreak {
 impl FailureStreak {
     /// Adds a failed attempt that started at `started`.
     fn extend(before: Option<Self>, started: Instant, is_refusing: bool) -> Self {
-        before
-            .filter(|before| before.is_refusing == is_refusing)
-            .unwrap_or(Self {
-                since: started,
-                is_refusing,
-            })
+        before.filter(|before| before.is_refusing == is_refusing).unwrap_or(Self { since: started, is_refusing })
     }
 
     fn has_lasted(self, limit: Duration, now: Instant) -> bool {
-        let timeout = if self.is_refusing {
-            REFUSAL_LIMIT
-        } else {
-            limit
-        };
+        let timeout = if self.is_refusing { REFUSAL_LIMIT } else { limit };
         now.saturating_duration_since(self.since) >= timeout
     }
 }
@@ -109,9 +100,7 @@ impl Reachability {
     /// network failed while a connection was idle, a request on it looks just like one with a slow response.
     pub(crate) fn claim_probe(&self) -> bool {
         let mut state = self.state.lock();
-        let is_due = state
-            .probed_at
-            .is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
+        let is_due = state.probed_at.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL);
         if is_due {
             state.probed_at = Some(Instant::now());
         }
@@ -129,8 +118,7 @@ impl Reachability {
         };
         let mut state = self.state.lock();
         let before = state.last_probe.and_then(|(_, failing)| failing);
-        let failing =
-            is_refusing.map(|is_refusing| FailureStreak::extend(before, started, is_refusing));
+        let failing = is_refusing.map(|is_refusing| FailureStreak::extend(before, started, is_refusing));
         state.last_probe = Some((Instant::now(), failing));
         self.should_report.store(true, Ordering::Relaxed);
     }
@@ -145,10 +133,7 @@ impl Reachability {
         state.last_probe = state.last_probe.filter(|(at, _)| is_fresh(*at));
         let should_report = state.failing.is_some() || state.last_probe.is_some();
         self.should_report.store(should_report, Ordering::Relaxed);
-        if state
-            .failing
-            .is_some_and(|failing| failing.has_lasted(SILENCE_LIMIT, now))
-        {
+        if state.failing.is_some_and(|failing| failing.has_lasted(SILENCE_LIMIT, now)) {
             return Some(false);
         }
         match state.last_probe? {
@@ -161,24 +146,15 @@ impl Reachability {
 
 /// True if the machine is alive and refused the connection.
 pub(crate) fn is_refusal(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset
-    )
+    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset)
 }
 
 /// True if this process or machine caused the failure, not the backend.
 pub(crate) fn is_local_error(error: &io::Error) -> bool {
     use rustix::io::Errno;
-    [
-        Errno::MFILE,
-        Errno::NFILE,
-        Errno::NOBUFS,
-        Errno::NOMEM,
-        Errno::ADDRNOTAVAIL,
-    ]
-    .into_iter()
-    .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
+    [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::ADDRNOTAVAIL]
+        .into_iter()
+        .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
 #[cfg(test)]

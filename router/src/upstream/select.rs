@@ -16,11 +16,7 @@ pub(crate) enum Candidate {
 }
 
 /// Chooses one of `count` candidates; `None` if all are excluded.
-pub(crate) fn choose(
-    count: usize,
-    random: u64,
-    candidate: impl Fn(usize) -> Candidate,
-) -> Option<usize> {
+pub(crate) fn choose(count: usize, random: u64, candidate: impl Fn(usize) -> Candidate) -> Option<usize> {
     if count == 0 {
         return None;
     }
@@ -33,19 +29,13 @@ pub(crate) fn choose(
             }
             (Candidate::Usable(_), _) => return Some(first),
             (_, Candidate::Usable(_)) => return Some(second),
-            (
-                Candidate::Ejected | Candidate::Excluded,
-                Candidate::Ejected | Candidate::Excluded,
-            ) => {}
+            (Candidate::Ejected | Candidate::Excluded, Candidate::Ejected | Candidate::Excluded) => {}
         }
     }
     let find = |wanted: fn(Candidate) -> bool| {
-        (0..count)
-            .map(|step| (first + step) % count)
-            .find(|index| wanted(candidate(*index)))
+        (0..count).map(|step| (first + step) % count).find(|index| wanted(candidate(*index)))
     };
-    find(|found| matches!(found, Candidate::Usable(_)))
-        .or_else(|| find(|found| found == Candidate::Ejected))
+    find(|found| matches!(found, Candidate::Usable(_))).or_else(|| find(|found| found == Candidate::Ejected))
 }
 
 /// Maps a random number to `0..count` with Lemire's multiplication method, using its low half.
@@ -63,11 +53,7 @@ mod tests {
 
     fn candidates() -> impl Strategy<Value = Vec<Candidate>> {
         proptest::collection::vec(
-            prop_oneof![
-                (0..100_u64).prop_map(Candidate::Usable),
-                Just(Candidate::Ejected),
-                Just(Candidate::Excluded),
-            ],
+            prop_oneof![(0..100_u64).prop_map(Candidate::Usable), Just(Candidate::Ejected), Just(Candidate::Excluded),],
             0..20,
         )
     }
@@ -76,10 +62,7 @@ mod tests {
     fn less_loaded_of_two_backends_is_chosen() {
         for random in 0..1000_u64 {
             let random = random.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-            assert_eq!(
-                choose(2, random, |index| Candidate::Usable([5, 3][index])),
-                Some(1)
-            );
+            assert_eq!(choose(2, random, |index| Candidate::Usable([5, 3][index])), Some(1));
         }
     }
 
@@ -90,10 +73,7 @@ mod tests {
             let random = random.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(17);
             counts[choose(5, random, |_| Candidate::Usable(0)).unwrap()] += 1;
         }
-        assert!(
-            counts.iter().all(|count| (1600..2400).contains(count)),
-            "{counts:?}"
-        );
+        assert!(counts.iter().all(|count| (1600..2400).contains(count)), "{counts:?}");
     }
 
     proptest! {

@@ -24,12 +24,7 @@ pub(crate) struct AwakeLease {
 
 impl AwakeLease {
     pub(crate) fn new(sleep: Sleep, waker: Waker) -> Self {
-        Self {
-            sleep,
-            waker,
-            until: Mutex::new(Instant::now()),
-            renewal: tokio::sync::Mutex::default(),
-        }
+        Self { sleep, waker, until: Mutex::new(Instant::now()), renewal: tokio::sync::Mutex::default() }
     }
 
     /// True if [`renew`](Self::renew) must be called before a request.
@@ -49,11 +44,7 @@ impl AwakeLease {
             let requested_at = Instant::now();
             let is_granted = self.waker.wake(instance, address, &self.sleep).await;
             // Without a promise, wait long enough that few requests are delayed by a frozen agent.
-            let since = if is_granted {
-                requested_at
-            } else {
-                Instant::now()
-            };
+            let since = if is_granted { requested_at } else { Instant::now() };
             *self.until.lock() = since + renewal(self.sleep.after).duration();
         }
     }

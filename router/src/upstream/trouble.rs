@@ -72,18 +72,9 @@ impl Trouble {
     }
 
     /// Updates the history for a report, and returns it unless all is well.
-    pub(crate) fn report(
-        &self,
-        instance: InstanceId,
-        in_flight: u64,
-        now: Instant,
-    ) -> Option<InstanceTrouble> {
+    pub(crate) fn report(&self, instance: InstanceId, in_flight: u64, now: Instant) -> Option<InstanceTrouble> {
         let mut history = self.history.lock();
-        if history
-            .last_failure
-            .take_if(|at| now.duration_since(*at) > MEMORY)
-            .is_some()
-        {
+        if history.last_failure.take_if(|at| now.duration_since(*at) > MEMORY).is_some() {
             (history.timeouts, history.paths) = Default::default();
         }
         if self.has_answered.swap(false, Ordering::Relaxed) {
@@ -91,18 +82,9 @@ impl Trouble {
         }
         history.open = history.open.min(in_flight);
         let unanswered = history.timeouts + in_flight - history.open;
-        history.silent_since = history
-            .silent_since
-            .or(Some(now))
-            .filter(|_| unanswered > 0);
-        let silent_for = history
-            .silent_since
-            .map(|since| now.duration_since(since))
-            .unwrap_or_default();
-        self.is_avoided.store(
-            history.timeouts >= 3 && silent_for >= AVOIDED_AFTER,
-            Ordering::Relaxed,
-        );
+        history.silent_since = history.silent_since.or(Some(now)).filter(|_| unanswered > 0);
+        let silent_for = history.silent_since.map(|since| now.duration_since(since)).unwrap_or_default();
+        self.is_avoided.store(history.timeouts >= 3 && silent_for >= AVOIDED_AFTER, Ordering::Relaxed);
         (history.last_failure.is_some() || unanswered >= WAITING_MIN).then(|| InstanceTrouble {
             instance,
             silent_for: Span::seconds(silent_for.as_secs()),
@@ -126,10 +108,7 @@ mod tests {
         trouble.record_answer();
         assert_eq!([report(0), report(10)], [None, None]);
         (0..3).for_each(|_| trouble.record_timeout(start));
-        assert_eq!(
-            [report(11), report(20)],
-            [Some((Span(0), 3, false)), Some((Span::seconds(9), 3, true))]
-        );
+        assert_eq!([report(11), report(20)], [Some((Span(0), 3, false)), Some((Span::seconds(9), 3, true))]);
         trouble.record_answer();
         assert_eq!([report(21), report(61)], [Some((Span(0), 0, false)), None]);
     }

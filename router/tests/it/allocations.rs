@@ -47,8 +47,7 @@ async fn allocations_per_request(mut wire: Wire<impl AsyncRead + AsyncWrite + Un
     for _ in 0..5 {
         ALLOCATIONS.store(0, Ordering::Relaxed);
         for _ in 0..REQUESTS_PER_ROUND {
-            wire.send("GET / HTTP/1.1\r\nhost: one.test\r\naccept: */*\r\n\r\n")
-                .await;
+            wire.send("GET / HTTP/1.1\r\nhost: one.test\r\naccept: */*\r\n\r\n").await;
             assert_eq!(wire.read_answer().await.unwrap().status, 200);
         }
         fewest = fewest.min(ALLOCATIONS.load(Ordering::Relaxed));
@@ -65,9 +64,7 @@ async fn logged_request_stays_within_its_allocations() {
         config.access_log = true;
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let plain = allocations_per_request(Wire::connect(world.address()).await).await;
     let wire = TlsClient::new().connect(world.https(), "one.test").await;

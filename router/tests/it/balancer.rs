@@ -54,18 +54,14 @@ async fn no_request_fails_when_one_of_two_routers_behind_haproxy_ends() {
         [&first, &second].iter().all(|router| {
             let log = router.directory.path().join("router/access.log");
             let log = std::fs::read_to_string(log).unwrap_or_default();
-            let is_checked =
-                |line: &str| line.contains("/healthz") && line.contains(r#""status":200"#);
+            let is_checked = |line: &str| line.contains("/healthz") && line.contains(r#""status":200"#);
             log.lines().any(is_checked) && log.lines().count() > 50
         })
     })
     .await;
     first.stop().await;
     let before = answered.load(Ordering::SeqCst);
-    eventually("the other one serves everybody", || {
-        answered.load(Ordering::SeqCst) > before + 100
-    })
-    .await;
+    eventually("the other one serves everybody", || answered.load(Ordering::SeqCst) > before + 100).await;
     stop.cancel();
 
     for client in clients {
@@ -80,9 +76,7 @@ async fn router(application: &Application) -> World {
         config.trusted_clients = vec!["127.0.0.1".parse().unwrap()];
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     world.publish_certs(&[&certificate(&["one.test"])]).await;
     world
 }
@@ -112,10 +106,7 @@ async fn request_both([http, https]: [SocketAddr; 2]) {
     check(plain.read_answer().await);
 
     let stream = connect(https).await;
-    let mut secure = TlsClient::new()
-        .handshake(stream, "one.test")
-        .await
-        .unwrap();
+    let mut secure = TlsClient::new().handshake(stream, "one.test").await.unwrap();
     secure.send(REQUEST).await;
     check(secure.read_answer().await);
 }

@@ -19,10 +19,7 @@ async fn idle_clients_are_closed_when_descriptors_run_out() {
         return use_up_descriptors().await;
     }
     let inner = tokio::process::Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "descriptors::idle_clients_are_closed_when_descriptors_run_out",
-        ])
+        .args(["--exact", "descriptors::idle_clients_are_closed_when_descriptors_run_out"])
         .env(INNER, "1")
         .output();
     let output = with_timeout("the inner process ends", inner).await.unwrap();

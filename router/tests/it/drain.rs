@@ -10,28 +10,18 @@ use crate::harness::{World, eventually, route, with_timeout};
 async fn requests_in_flight_end_and_their_connections_close() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let address = world.address();
     let mut idle = Wire::connect(address).await;
     idle.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(idle.read_answer().await.unwrap().status, 200);
     let mut busy = Wire::connect(address).await;
-    busy.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n")
-        .await;
+    busy.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     eventually("the request arrives", || application.requests() == 2).await;
 
     let stopped = tokio::spawn(world.stop());
-    assert_eq!(
-        idle.read_to_end().await,
-        b"",
-        "idle connections close first"
-    );
-    eventually("nobody is accepted", || {
-        std::net::TcpStream::connect(address).is_err()
-    })
-    .await;
+    assert_eq!(idle.read_to_end().await, b"", "idle connections close first");
+    eventually("nobody is accepted", || std::net::TcpStream::connect(address).is_err()).await;
     application.open();
 
     let answer = busy.read_answer().await.unwrap();
@@ -45,9 +35,7 @@ async fn requests_in_flight_end_and_their_connections_close() {
 async fn client_that_connected_before_the_drain_can_still_send_a_request() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut wires = Vec::new();
     for _ in 0..50 {
         wires.push(Wire::connect(world.address()).await);
@@ -70,9 +58,7 @@ async fn client_that_connected_before_the_drain_can_still_send_a_request() {
 async fn busy_client_gets_connection_close_before_it_is_disconnected() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut wire = Wire::connect(world.address()).await;
 
     loop {
@@ -82,10 +68,7 @@ async fn busy_client_gets_connection_close_before_it_is_disconnected() {
             break;
         }
         world.shutdown.cancel();
-        eventually("the drain has begun", || {
-            std::net::TcpStream::connect(world.address()).is_err()
-        })
-        .await;
+        eventually("the drain has begun", || std::net::TcpStream::connect(world.address()).is_err()).await;
     }
 
     assert_eq!(wire.read_to_end().await, b"");
@@ -96,12 +79,9 @@ async fn busy_client_gets_connection_close_before_it_is_disconnected() {
 async fn drain_ends_at_its_timeout() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.drain_limit = Duration::from_millis(100)).await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut busy = Wire::connect(world.address()).await;
-    busy.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n")
-        .await;
+    busy.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     eventually("the request arrives", || application.requests() == 1).await;
 
     with_timeout("the router ends", world.stop()).await;
@@ -112,9 +92,7 @@ async fn drain_ends_at_its_timeout() {
 async fn a_request_whose_head_has_begun_is_served_before_its_connection_closes() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.workers = 1).await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut keep_alive = Wire::connect(world.address()).await;
     let mut other = Wire::connect(world.address()).await;
     for wire in [&mut keep_alive, &mut other] {

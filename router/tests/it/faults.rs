@@ -28,20 +28,10 @@ async fn request_fails_over_when_a_backend_refuses_the_connection() {
     let stopped = Application::start("gone").await.stop().await;
     let alive = Application::start("alive").await;
     let world = World::start().await;
-    world
-        .publish(&[(
-            "one.test",
-            route(&[(1, stopped.address), (2, alive.address)]),
-        )])
-        .await;
+    world.publish(&[("one.test", route(&[(1, stopped.address), (2, alive.address)]))]).await;
 
     for _ in 0..50 {
-        let answer = world
-            .request(reqwest::Method::POST, "one.test", "/echo")
-            .body("payload")
-            .send()
-            .await
-            .unwrap();
+        let answer = world.request(reqwest::Method::POST, "one.test", "/echo").body("payload").send().await.unwrap();
         assert_eq!(answer.status(), 200);
         assert_eq!(answer.text().await.unwrap(), "payload");
     }
@@ -51,9 +41,7 @@ async fn request_fails_over_when_a_backend_refuses_the_connection() {
 async fn client_gets_502_when_all_backends_refuse() {
     let stopped = Application::start("gone").await.stop().await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, stopped.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, stopped.address)]))]).await;
 
     let answer = world.get("one.test", "/").await;
     assert_eq!(answer.status(), 502);
@@ -65,9 +53,7 @@ async fn a_get_without_an_answer_is_sent_to_another_backend_once() {
     let dying = Script::start(|stream, _| read_and_close(stream)).await;
     let alive = Application::start("alive").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, dying.address), (2, alive.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, dying.address), (2, alive.address)]))]).await;
 
     for _ in 0..50 {
         assert_eq!(world.text("one.test").await, "alive");
@@ -87,9 +73,7 @@ async fn a_get_that_kills_backends_kills_no_more_than_two() {
         });
         scripts.push(script.await);
     }
-    let backends: Vec<_> = (1..)
-        .zip(scripts.iter().map(|script| script.address))
-        .collect();
+    let backends: Vec<_> = (1..).zip(scripts.iter().map(|script| script.address)).collect();
     let world = World::start().await;
     world.publish(&[("one.test", route(&backends))]).await;
 
@@ -117,9 +101,7 @@ async fn a_post_is_never_sent_twice() {
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, dying.address), (2, other.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, dying.address), (2, other.address)]))]).await;
 
     for sent in 1..=20 {
         let post = world.request(reqwest::Method::POST, "one.test", "/");
@@ -139,17 +121,12 @@ async fn connections_that_backends_close_when_idle_fail_no_request() {
     let backend = Script::start(|mut stream: TcpStream, _| async move {
         let mut buffer = [0; 4096];
         if let Ok(1..) = stream.read(&mut buffer).await {
-            stream
-                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")
-                .await
-                .unwrap();
+            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await.unwrap();
         }
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     for number in 0..300 {
@@ -199,13 +176,10 @@ async fn a_dying_backend_that_still_accepts_fails_no_request() {
     for _ in 0..20 {
         is_dying.store(false, Ordering::SeqCst);
         let world = World::start().await;
-        world
-            .publish(&[("one.test", route(&[(1, dying.address), (2, busy.address)]))])
-            .await;
+        world.publish(&[("one.test", route(&[(1, dying.address), (2, busy.address)]))]).await;
         let mut hung = Wire::connect(world.address()).await;
         loop {
-            hung.send("GET /hang HTTP/1.1\r\nhost: one.test\r\n\r\n")
-                .await;
+            hung.send("GET /hang HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
             tokio::select! {
                 answer = hung.read_answer() => assert!(answer.is_some()),
                 () = hanging.notified() => break,
@@ -228,9 +202,7 @@ async fn truncated(answer: &'static [u8]) -> (World, Script) {
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
     (world, backend)
 }
 
@@ -250,24 +222,18 @@ async fn a_truncated_body_is_an_error_for_the_client() {
 
 #[tokio::test]
 async fn truncated_body_is_forwarded_up_to_the_cut() {
-    let (world, _backend) =
-        truncated(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this").await;
+    let (world, _backend) = truncated(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this").await;
     for _ in 0..50 {
         let mut wire = Wire::connect(world.address()).await;
-        wire.send("POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 3\r\n\r\nbuy")
-            .await;
-        let answer = wire
-            .read_answer()
-            .await
-            .expect("an empty reply is asked for again");
+        wire.send("POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 3\r\n\r\nbuy").await;
+        let answer = wire.read_answer().await.expect("an empty reply is asked for again");
         assert_eq!((answer.status, &answer.body[..]), (200, &b"only this"[..]));
     }
 }
 
 #[tokio::test]
 async fn truncated_body_is_also_an_error_for_an_http_1_0_client() {
-    let (world, _backend) =
-        truncated(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nonly this\r\n").await;
+    let (world, _backend) = truncated(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n9\r\nonly this\r\n").await;
     let mut wire = Wire::connect(world.address()).await;
     wire.send("GET / HTTP/1.0\r\nhost: one.test\r\n\r\n").await;
 
@@ -278,16 +244,12 @@ async fn truncated_body_is_also_an_error_for_an_http_1_0_client() {
 
 #[tokio::test]
 async fn truncated_body_with_a_length_closes_cleanly_for_an_http_1_0_client() {
-    let (world, _backend) =
-        truncated(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this").await;
+    let (world, _backend) = truncated(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nonly this").await;
     let mut wire = Wire::connect(world.address()).await;
     wire.send("GET / HTTP/1.0\r\nhost: one.test\r\n\r\n").await;
 
     let mut answer = Vec::new();
-    wire.stream
-        .read_to_end(&mut answer)
-        .await
-        .expect("the client was reset");
+    wire.stream.read_to_end(&mut answer).await.expect("the client was reset");
     let answer = String::from_utf8(answer).unwrap();
     assert!(answer.contains("content-length: 100\r\n"), "{answer}");
     assert!(answer.ends_with("\r\n\r\nonly this"), "{answer}");
@@ -300,12 +262,9 @@ async fn active_upload_may_outlast_the_response_timeout() {
         config.response_limit = Duration::from_secs(2);
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut wire = Wire::connect(world.address()).await;
-    wire.send("POST /collect HTTP/1.1\r\nhost: one.test\r\ncontent-length: 8\r\n\r\n")
-        .await;
+    wire.send("POST /collect HTTP/1.1\r\nhost: one.test\r\ncontent-length: 8\r\n\r\n").await;
 
     let mut ticker = tokio::time::interval(Duration::from_millis(400));
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -323,12 +282,9 @@ async fn upload_may_pause_for_longer_than_the_response_timeout() {
         config.response_limit = Duration::from_secs(1);
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut wire = Wire::connect(world.address()).await;
-    wire.send("POST /collect HTTP/1.1\r\nhost: one.test\r\ncontent-length: 2\r\n\r\n")
-        .await;
+    wire.send("POST /collect HTTP/1.1\r\nhost: one.test\r\ncontent-length: 2\r\n\r\n").await;
 
     let mut ticker = tokio::time::interval(Duration::from_millis(2_500));
     for _ in 0..2 {
@@ -343,9 +299,7 @@ async fn post_has_the_same_response_timeout_as_get() {
     const LIMIT: Duration = Duration::from_secs(3);
     let (silent, _received) = Script::recording(|_| None).await;
     let world = World::start_with(|config| config.response_limit = LIMIT).await;
-    world
-        .publish(&[("one.test", route(&[(1, silent.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, silent.address)]))]).await;
 
     let started = Instant::now();
     let post = world.request(reqwest::Method::POST, "one.test", "/");
@@ -357,11 +311,7 @@ async fn post_has_the_same_response_timeout_as_get() {
 
 #[tokio::test]
 async fn incomplete_response_head_yields_502() {
-    for answer in [
-        &b"HTTP/1.1 200 OK\r\ncontent-le"[..],
-        b"",
-        b"\0\0\0\0\r\n\r\n",
-    ] {
+    for answer in [&b"HTTP/1.1 200 OK\r\ncontent-le"[..], b"", b"\0\0\0\0\r\n\r\n"] {
         let (world, _backend) = truncated(answer).await;
         let response = world.get("one.test", "/").await;
         assert_eq!(response.status(), 502);
@@ -379,9 +329,7 @@ async fn a_backend_that_does_not_answer_in_time_is_a_504() {
         config.response_limit = Duration::from_millis(100);
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, silent.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, silent.address)]))]).await;
 
     let answer = world.get("one.test", "/").await;
     assert_eq!(answer.status(), 504);
@@ -396,10 +344,7 @@ async fn a_backend_that_does_not_answer_in_time_is_a_504() {
 /// A route whose instance type has limits of its own.
 fn with_timeouts(address: SocketAddr, answer_ms: u64, idle_ms: u64) -> Route {
     Route {
-        timeouts: TimeoutsSpec {
-            answer: Some(Span(answer_ms)),
-            idle: Some(Span(idle_ms)),
-        },
+        timeouts: TimeoutsSpec { answer: Some(Span(answer_ms)), idle: Some(Span(idle_ms)) },
         ..route(&[(1, address)])
     }
 }
@@ -413,32 +358,16 @@ async fn instance_type_can_override_the_timeouts() {
     .await;
     world
         .publish(&[
-            (
-                "patient.test",
-                with_timeouts(application.address, 60_000, 60_000),
-            ),
-            (
-                "hasty.test",
-                with_timeouts(application.address, 1_500, 60_000),
-            ),
+            ("patient.test", with_timeouts(application.address, 60_000, 60_000)),
+            ("hasty.test", with_timeouts(application.address, 1_500, 60_000)),
         ])
         .await;
 
     let short_limit = world.get("hasty.test", "/wait").await;
     assert_eq!(short_limit.status(), 504);
-    assert!(
-        short_limit
-            .text()
-            .await
-            .unwrap()
-            .contains("within 1.5 seconds")
-    );
+    assert!(short_limit.text().await.unwrap().contains("within 1.5 seconds"));
 
-    let long_limit = tokio::spawn(
-        world
-            .request(reqwest::Method::GET, "patient.test", "/wait")
-            .send(),
-    );
+    let long_limit = tokio::spawn(world.request(reqwest::Method::GET, "patient.test", "/wait").send());
     eventually("the request arrives", || application.requests() == 2).await;
     // Both have waited for longer than the router's own limit by now.
     application.open();
@@ -469,20 +398,14 @@ async fn stalled_response_is_cut_off_at_the_manifest_timeout() {
 async fn client_disconnect_frees_the_backend_without_ejecting_it() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     for expected in 1..=20 {
         let mut wire = Wire::connect(world.address()).await;
-        wire.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n")
-            .await;
+        wire.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
         eventually("the request arrives", || application.requests() == expected).await;
     }
-    eventually("nothing is in flight", || {
-        world.metric("pm_router_requests_in_flight") == 0.0
-    })
-    .await;
+    eventually("nothing is in flight", || world.metric("pm_router_requests_in_flight") == 0.0).await;
 
     assert_eq!(world.text("one.test").await, "one");
     assert_eq!(world.metric("pm_router_ejections_total"), 0.0);

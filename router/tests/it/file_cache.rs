@@ -28,22 +28,15 @@ impl CachedSite {
                 while wire.read_head().await.is_some() {
                     let number = count.fetch_add(1, Ordering::SeqCst);
                     let head = format!("connection: {CACHEABLE}\r\netag: x\r\ncontent-length: 9");
-                    wire.send(format!("HTTP/1.1 200 OK\r\n{head}\r\n\r\n{number:09}"))
-                        .await;
+                    wire.send(format!("HTTP/1.1 200 OK\r\n{head}\r\n\r\n{number:09}")).await;
                 }
             }
         })
         .await;
         let world = World::start().await;
-        world
-            .publish(&[("a.test", route(&[(1, backend.address)]))])
-            .await;
+        world.publish(&[("a.test", route(&[(1, backend.address)]))]).await;
         let client = Wire::connect(world.address()).await;
-        Self {
-            world,
-            backend,
-            client,
-        }
+        Self { world, backend, client }
     }
 
     async fn send(&mut self, line: &str, headers: &str) -> WireResponse {
@@ -84,10 +77,7 @@ async fn only_the_same_plain_request_gets_a_cached_file() {
         let other = site.send(line, headers).await;
 
         assert_eq!(cached.header("etag"), Some("x"));
-        assert!(
-            other.status == 200 && other.body != cached.body,
-            "{line} {headers}"
-        );
+        assert!(other.status == 200 && other.body != cached.body, "{line} {headers}");
     }
 }
 

@@ -20,9 +20,7 @@ const BUFFERED_MAX: usize = 32 * 1024 * 1024;
 async fn backend_gets_the_client_address_and_no_forged_headers() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let seen = world
         .request(reqwest::Method::GET, "One.test:80", "/headers")
@@ -53,13 +51,7 @@ async fn backend_gets_the_client_address_and_no_forged_headers() {
     ] {
         assert!(seen.lines().any(|found| found == line), "{line} in\n{seen}");
     }
-    for stripped in [
-        "10.9.9.9",
-        "forged",
-        "x-drop-me",
-        "proxy-authorization",
-        "via:",
-    ] {
+    for stripped in ["10.9.9.9", "forged", "x-drop-me", "proxy-authorization", "via:"] {
         assert!(!seen.contains(stripped), "{stripped} in\n{seen}");
     }
 }
@@ -71,9 +63,7 @@ async fn headers_from_a_trusted_client_are_forwarded() {
         config.trusted_clients = vec!["127.0.0.0/8".parse().unwrap()];
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let seen = world
         .request(reqwest::Method::GET, "one.test", "/headers")
@@ -87,11 +77,7 @@ async fn headers_from_a_trusted_client_are_forwarded() {
         .await
         .unwrap();
 
-    for line in [
-        "x-forwarded-for: 10.9.9.9, 127.0.0.1",
-        "x-forwarded-proto: https",
-        "x-request-id: theirs",
-    ] {
+    for line in ["x-forwarded-for: 10.9.9.9, 127.0.0.1", "x-forwarded-proto: https", "x-request-id: theirs"] {
         assert!(seen.lines().any(|found| found == line), "{line} in\n{seen}");
     }
 }
@@ -100,36 +86,20 @@ async fn headers_from_a_trusted_client_are_forwarded() {
 async fn visitor_behind_two_proxies_is_the_last_address_that_is_not_trusted() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| {
-        config.trusted_clients = ["127.0.0.0/8", "10.0.0.0/8"]
-            .map(|range| range.parse().unwrap())
-            .into();
+        config.trusted_clients = ["127.0.0.0/8", "10.0.0.0/8"].map(|range| range.parse().unwrap()).into();
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let seen = async |list: &str| {
         let request = world.request(reqwest::Method::GET, "one.test", "/headers");
-        let forged = request
-            .header("connection", "x-forwarded-visitor")
-            .header("x-forwarded-visitor", "10.6.6.6");
-        forged
-            .header("x-forwarded-for", list)
-            .send()
-            .await
-            .unwrap()
-            .text()
-            .await
-            .unwrap()
+        let forged = request.header("connection", "x-forwarded-visitor").header("x-forwarded-visitor", "10.6.6.6");
+        forged.header("x-forwarded-for", list).send().await.unwrap().text().await.unwrap()
     };
 
     let behind_two = seen("10.6.6.6, 192.0.2.7:5000, 10.0.0.1").await;
     let behind_one = seen("10.6.6.6, 192.0.2.7").await;
 
-    for line in [
-        "x-forwarded-visitor: 192.0.2.7",
-        "connection: x-forwarded-visitor",
-    ] {
+    for line in ["x-forwarded-visitor: 192.0.2.7", "connection: x-forwarded-visitor"] {
         assert!(behind_two.contains(line), "{behind_two}");
     }
     assert!(!behind_one.contains("visitor"), "{behind_one}");
@@ -150,9 +120,7 @@ async fn hop_by_hop_response_headers_are_stripped() {
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
@@ -169,18 +137,11 @@ async fn hop_by_hop_response_headers_are_stripped() {
 async fn large_bodies_pass_both_ways_unchanged() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let body: Vec<u8> = (0..=250).cycle().take(8_000_000).collect();
 
     for _ in 0..2 {
-        let answer = world
-            .request(reqwest::Method::POST, "one.test", "/echo")
-            .body(body.clone())
-            .send()
-            .await
-            .unwrap();
+        let answer = world.request(reqwest::Method::POST, "one.test", "/echo").body(body.clone()).send().await.unwrap();
         assert_eq!(answer.status(), 200);
         assert!(answer.bytes().await.unwrap() == body, "the body changed");
     }
@@ -190,14 +151,11 @@ async fn large_bodies_pass_both_ways_unchanged() {
 async fn request_and_response_bodies_stream_simultaneously() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let (send, receive) = tokio::sync::mpsc::channel::<Result<&'static str, std::io::Error>>(1);
-    let body = reqwest::Body::wrap_stream(futures_util::stream::unfold(
-        receive,
-        async |mut receive| receive.recv().await.map(|item| (item, receive)),
-    ));
+    let body = reqwest::Body::wrap_stream(futures_util::stream::unfold(receive, async |mut receive| {
+        receive.recv().await.map(|item| (item, receive))
+    }));
 
     send.send(Ok("one")).await.unwrap();
     let mut answer = client()
@@ -250,9 +208,7 @@ async fn slow_reader_applies_backpressure_to_the_backend() {
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
@@ -270,16 +226,11 @@ async fn slow_backend_applies_backpressure_to_the_upload() {
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
     let sent = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&sent);
     let mut wire = Wire::connect(world.address()).await;
-    wire.send(format!(
-        "POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: {HUGE_BYTES}\r\n\r\n"
-    ))
-    .await;
+    wire.send(format!("POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: {HUGE_BYTES}\r\n\r\n")).await;
     let upload = tokio::spawn(async move {
         let block = vec![b'x'; 64 * 1024];
         while wire.stream.write_all(&block).await.is_ok() {
@@ -296,9 +247,7 @@ async fn slow_backend_applies_backpressure_to_the_upload() {
 async fn head_and_empty_answers_leave_the_connection_usable() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     for _ in 0..3 {
@@ -314,16 +263,11 @@ async fn head_and_empty_answers_leave_the_connection_usable() {
 async fn a_client_that_expects_100_gets_one() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     for _ in 0..2 {
-        wire.send(
-            "POST /echo HTTP/1.1\r\nhost: one.test\r\nexpect: 100-continue\r\ncontent-length: 4\r\n\r\n",
-        )
-        .await;
+        wire.send("POST /echo HTTP/1.1\r\nhost: one.test\r\nexpect: 100-continue\r\ncontent-length: 4\r\n\r\n").await;
         let interim = wire.read_head().await.unwrap();
         assert!(interim.starts_with("HTTP/1.1 100"), "{interim}");
         wire.send("body").await;

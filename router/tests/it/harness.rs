@@ -43,12 +43,7 @@ impl World {
         let mut config = config(&directory, &pacemaker.endpoint());
         change(&mut config);
         let router = router::start(config, shutdown.clone()).await.unwrap();
-        Self {
-            pacemaker,
-            router,
-            shutdown,
-            directory,
-        }
+        Self { pacemaker, router, shutdown, directory }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -87,9 +82,7 @@ impl World {
 
     pub(crate) async fn wait_applied(&self, generation: Generation) {
         eventually("the table is applied", || {
-            self.pacemaker
-                .last_report()
-                .is_some_and(|report| report.routes >= generation)
+            self.pacemaker.last_report().is_some_and(|report| report.routes >= generation)
         })
         .await;
     }
@@ -104,10 +97,7 @@ impl World {
     }
 
     pub(crate) async fn get(&self, host: &str, path: &str) -> reqwest::Response {
-        self.request(reqwest::Method::GET, host, path)
-            .send()
-            .await
-            .unwrap()
+        self.request(reqwest::Method::GET, host, path).send().await.unwrap()
     }
 
     pub(crate) async fn text(&self, host: &str) -> String {
@@ -115,15 +105,8 @@ impl World {
     }
 
     /// A request over a connection of its own.
-    pub(crate) fn request(
-        &self,
-        method: reqwest::Method,
-        host: &str,
-        path: &str,
-    ) -> reqwest::RequestBuilder {
-        client()
-            .request(method, format!("http://{}{path}", self.address()))
-            .header("host", host)
+    pub(crate) fn request(&self, method: reqwest::Method, host: &str, path: &str) -> reqwest::RequestBuilder {
+        client().request(method, format!("http://{}{path}", self.address())).header("host", host)
     }
 
     /// Ends the router and waits until it has drained.
@@ -185,10 +168,7 @@ pub(crate) fn table(generation: Generation, routes: &[(&str, Route)]) -> Routing
     RoutingTable {
         cluster: String::new(),
         generation,
-        routes: routes
-            .iter()
-            .map(|(pattern, route)| ((*pattern).to_owned(), route.clone()))
-            .collect(),
+        routes: routes.iter().map(|(pattern, route)| ((*pattern).to_owned(), route.clone())).collect(),
         api: None,
         former_apis: Vec::new(),
         has_rules: routes.iter().any(|(_, route)| route.has_rules()),
@@ -197,10 +177,7 @@ pub(crate) fn table(generation: Generation, routes: &[(&str, Route)]) -> Routing
 }
 
 /// Waits until `level` holds.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the one place where tests wait between looks"
-)]
+#[expect(clippy::disallowed_methods, reason = "the one place where tests wait between looks")]
 pub(crate) async fn eventually(what: &str, mut level: impl FnMut() -> bool) {
     let started = Instant::now();
     while !level() {

@@ -29,9 +29,7 @@ async fn canned_backend(answer: &'static [u8]) -> Script {
 
 async fn world_of(backend: &Script) -> World {
     let world = World::with_https().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
     world
 }
 
@@ -43,18 +41,12 @@ async fn https_requests_are_marked_as_https_for_the_backend() {
         config.access_log = true;
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let port = format!("x-forwarded-port: {}\n", world.https().port());
 
     let mut wire = connect(&world).await;
     for _ in 0..2 {
-        wire.send(
-            GET.replace('/', "/headers")
-                .replace("HTTP/headers", "HTTP/"),
-        )
-        .await;
+        wire.send(GET.replace('/', "/headers").replace("HTTP/headers", "HTTP/")).await;
         let seen = String::from_utf8(wire.read_answer().await.unwrap().body).unwrap();
         assert!(seen.contains("x-forwarded-proto: https\n"), "{seen}");
         assert!(seen.contains(&port), "{seen}");
@@ -70,9 +62,7 @@ async fn https_requests_are_marked_as_https_for_the_backend() {
 async fn http_2_is_negotiated_with_clients_that_support_it() {
     let application = Application::start("one").await;
     let world = World::with_https().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let config = TlsClient::with(rustls::ALL_VERSIONS, b"h2").0;
     let client = reqwest::Client::builder()
         .no_proxy()
@@ -104,19 +94,14 @@ async fn a_websocket_echoes_through_tls() {
     let world = world_of(&backend).await;
 
     let mut wire = connect(&world).await;
-    wire.send(
-        "GET / HTTP/1.1\r\nhost: one.test\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n",
-    )
-    .await;
+    wire.send("GET / HTTP/1.1\r\nhost: one.test\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n").await;
     let head = wire.read_head().await.unwrap();
     assert!(head.starts_with("HTTP/1.1 101"), "{head}");
     for message in [&b"hello"[..], &[0, 255, 13, 10], &vec![7; 100_000]] {
         wire.send(message).await;
         assert!(wire.read_bytes(message.len()).await == message);
     }
-    with_timeout("the client's end", wire.stream.shutdown())
-        .await
-        .unwrap();
+    with_timeout("the client's end", wire.stream.shutdown()).await.unwrap();
     let end = with_timeout("the end", wire.stream.read(&mut [0; 8])).await;
     assert_eq!(end.unwrap(), 0, "the end was not said");
 }
@@ -129,8 +114,7 @@ async fn upload_rejected_early_gets_its_response_without_a_reset() {
 
     for (host, status) in [("one.test", 413), ("unknown.test", 404), ("a b", 400)] {
         let mut wire = connect(&world).await;
-        let head =
-            format!("POST / HTTP/1.1\r\nhost: {host}\r\ncontent-length: {BODY_BYTES}\r\n\r\n");
+        let head = format!("POST / HTTP/1.1\r\nhost: {host}\r\ncontent-length: {BODY_BYTES}\r\n\r\n");
         wire.send(head).await;
         let block = vec![b'x'; 64 * 1024];
         with_timeout("the upload", async {
@@ -156,10 +140,7 @@ async fn truncated_response_is_distinguishable_from_a_complete_one() {
         let world = world_of(&backend).await;
         for version in ["1.0", "1.1"] {
             let mut wire = connect(&world).await;
-            wire.send(format!(
-                "GET / HTTP/{version}\r\nhost: one.test\r\nconnection: close\r\n\r\n"
-            ))
-            .await;
+            wire.send(format!("GET / HTTP/{version}\r\nhost: one.test\r\nconnection: close\r\n\r\n")).await;
             let mut answer = Vec::new();
             let end = with_timeout("the end", wire.stream.read_to_end(&mut answer)).await;
             let answer = String::from_utf8_lossy(&answer);
@@ -190,9 +171,7 @@ async fn idle_connection_closes_cleanly_and_a_drain_waits_for_requests() {
         config.idle_limit = Duration::from_secs(1);
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut idle = connect(&world).await;
     idle.send(GET).await;
     assert_eq!(idle.read_answer().await.unwrap().status, 200);
@@ -227,9 +206,7 @@ async fn client_that_stops_reading_is_disconnected() {
         config.write_limit = Duration::from_secs(1);
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = connect(&world).await;
     wire.send(GET).await;
@@ -251,9 +228,7 @@ async fn stalled_handshakes_do_not_block_other_clients() {
         config.connections_max = 2;
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut stalled = Vec::new();
     for prefix in [&b""[..], b"\x16\x03\x01"] {
         let mut stream = TcpStream::connect(world.https()).await.unwrap();

@@ -15,19 +15,12 @@ async fn is_served<S: AsyncRead + AsyncWrite + Unpin>(wire: &mut Wire<S>) -> boo
 }
 
 async fn rests(world: &World, count: f64) {
-    eventually("the connection rests", || {
-        world.metric("pm_router_connections_idle") == count
-    })
-    .await;
+    eventually("the connection rests", || world.metric("pm_router_connections_idle") == count).await;
 }
 
 /// Asks, rests, and asks again in each way that a client may.
 async fn check_resumes<S: AsyncRead + AsyncWrite + Unpin>(world: World, mut wire: Wire<S>) {
-    for chunks in [
-        &[REQUEST][..],
-        &["\r\n", REQUEST],
-        &["G", "ET / HTTP/1.1\r\nhost: one.test\r\n", "\r\n"],
-    ] {
+    for chunks in [&[REQUEST][..], &["\r\n", REQUEST], &["G", "ET / HTTP/1.1\r\nhost: one.test\r\n", "\r\n"]] {
         wire.send(REQUEST).await;
         assert!(is_served(&mut wire).await);
         rests(&world, 1.0).await;
@@ -51,9 +44,7 @@ async fn check_resumes<S: AsyncRead + AsyncWrite + Unpin>(world: World, mut wire
 async fn parked_idle_connection_serves_further_requests() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let wire = Wire::connect(world.address()).await;
     check_resumes(world, wire).await;
 }
@@ -62,9 +53,7 @@ async fn parked_idle_connection_serves_further_requests() {
 async fn parked_idle_tls_connection_serves_further_requests() {
     let application = Application::start("one").await;
     let world = World::with_https().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     world.publish_certs(&[&certificate(&["one.test"])]).await;
     let wire = TlsClient::new().connect(world.https(), "one.test").await;
     check_resumes(world, wire).await;
@@ -76,15 +65,12 @@ async fn connection_is_not_parked_in_the_middle_of_a_body() {
     let hasty = Script::start(|mut stream, _| async move {
         let mut wire = Wire::new(&mut stream);
         wire.read_head().await;
-        wire.send("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\none")
-            .await;
+        wire.send("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\none").await;
         wire.read_to_end().await;
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, hasty.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, hasty.address)]))]).await;
     let mut other = Wire::connect(world.address()).await;
     let mut wire = Wire::connect(world.address()).await;
     let length = "begun".len() + REQUEST.len();

@@ -10,24 +10,15 @@ use crate::harness::{World, eventually, route, with_timeout};
 async fn a_head_that_trickles_is_cut_off_while_others_are_served() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.head_limit = Duration::from_secs(3)).await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let mut slow = Vec::new();
-    for prefix in [
-        "",
-        "G",
-        "GET / HTTP/1.1\r\nhost: one.te",
-        "PRI * HTTP/2.0\r\n",
-    ] {
+    for prefix in ["", "G", "GET / HTTP/1.1\r\nhost: one.te", "PRI * HTTP/2.0\r\n"] {
         let mut wire = Wire::connect(world.address()).await;
         wire.send(prefix).await;
         slow.push(wire);
     }
     let mut keep_alive = Wire::connect(world.address()).await;
-    keep_alive
-        .send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n")
-        .await;
+    keep_alive.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(keep_alive.read_answer().await.unwrap().status, 200);
 
     for wire in slow {
@@ -43,14 +34,8 @@ async fn a_head_that_trickles_is_cut_off_while_others_are_served() {
         .await;
     }
     assert!(world.metric("pm_router_connections_timed_out_total") >= 4.0);
-    keep_alive
-        .send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n")
-        .await;
-    assert_eq!(
-        keep_alive.read_answer().await.unwrap().status,
-        200,
-        "an idle connection stays"
-    );
+    keep_alive.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
+    assert_eq!(keep_alive.read_answer().await.unwrap().status, 200, "an idle connection stays");
 }
 
 fn was_reset(wire: &Wire) -> bool {
@@ -64,9 +49,7 @@ fn was_reset(wire: &Wire) -> bool {
 async fn an_idle_connection_is_closed_cleanly() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.idle_limit = Duration::from_secs(1)).await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
@@ -78,9 +61,7 @@ async fn an_idle_connection_is_closed_cleanly() {
 async fn a_head_that_is_too_large_is_refused() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let long = format!("x-long: {}\r\n", "a".repeat(70_000));
     let many: String = (0..2_001).map(|n| format!("x-{n}: 1\r\n")).collect();
@@ -99,9 +80,7 @@ async fn a_head_that_is_too_large_is_refused() {
 async fn backend_is_freed_when_an_http_2_client_stops_reading() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.write_limit = Duration::from_secs(1)).await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let client = reqwest::Client::builder()
         .no_proxy()
         .http2_prior_knowledge()
@@ -116,8 +95,7 @@ async fn backend_is_freed_when_an_http_2_client_stops_reading() {
     let unread = large.send().await.unwrap();
     assert_eq!(unread.status(), 200);
     eventually("the router gives it up", || {
-        world.metric("pm_router_responses_stalled_total") == 1.0
-            && world.metric("pm_router_requests_in_flight") == 0.0
+        world.metric("pm_router_responses_stalled_total") == 1.0 && world.metric("pm_router_requests_in_flight") == 0.0
     })
     .await;
 
@@ -135,9 +113,7 @@ async fn with_two_slots() -> (Application, World) {
         config.connections_max = 2;
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     (application, world)
 }
 
@@ -147,16 +123,13 @@ async fn next_client_waits_at_the_connection_limit() {
     let mut busy = Vec::new();
     for arrived in 1..=2 {
         let mut wire = Wire::connect(world.address()).await;
-        wire.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n")
-            .await;
+        wire.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
         eventually("the request arrives", || application.requests() == arrived).await;
         busy.push(wire);
     }
 
     let mut waiting = Wire::connect(world.address()).await;
-    waiting
-        .send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n")
-        .await;
+    waiting.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(world.metric("pm_router_connections_accepted_total"), 2.0);
     busy.pop();
 

@@ -41,32 +41,12 @@ async fn unroutable_request_gets_the_reason() {
     for (request, status, code) in [
         ("GET / HTTP/1.1\r\n\r\n", 400, "no_host"),
         ("GET / HTTP/1.0\r\n\r\n", 400, "no_host"),
-        (
-            "GET / HTTP/1.1\r\nhost: unknown.test\r\n\r\n",
-            404,
-            "no_route",
-        ),
+        ("GET / HTTP/1.1\r\nhost: unknown.test\r\n\r\n", 404, "no_route"),
         ("GET / HTTP/1.1\r\nhost: [::1]:80\r\n\r\n", 404, "no_route"),
-        (
-            "GET / HTTP/1.1\r\nhost: empty.test\r\n\r\n",
-            503,
-            "no_backend",
-        ),
-        (
-            "GET / HTTP/1.1\r\nhost: a.test\r\nhost: b.test\r\n\r\n",
-            400,
-            "host_mismatch",
-        ),
-        (
-            "GET http://a.test/ HTTP/1.1\r\nhost: b.test\r\n\r\n",
-            400,
-            "host_mismatch",
-        ),
-        (
-            "CONNECT a.test:80 HTTP/1.1\r\nhost: a.test:80\r\n\r\n",
-            405,
-            "bad_method",
-        ),
+        ("GET / HTTP/1.1\r\nhost: empty.test\r\n\r\n", 503, "no_backend"),
+        ("GET / HTTP/1.1\r\nhost: a.test\r\nhost: b.test\r\n\r\n", 400, "host_mismatch"),
+        ("GET http://a.test/ HTTP/1.1\r\nhost: b.test\r\n\r\n", 400, "host_mismatch"),
+        ("CONNECT a.test:80 HTTP/1.1\r\nhost: a.test:80\r\n\r\n", 405, "bad_method"),
     ] {
         let mut wire = Wire::connect(world.address()).await;
         wire.send(request).await;
@@ -81,13 +61,10 @@ async fn unroutable_request_gets_the_reason() {
 async fn an_absolute_target_that_agrees_with_host_is_forwarded_in_origin_form() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
-    wire.send("GET http://one.test/path/a?b=c HTTP/1.1\r\nhost: ONE.test\r\n\r\n")
-        .await;
+    wire.send("GET http://one.test/path/a?b=c HTTP/1.1\r\nhost: ONE.test\r\n\r\n").await;
     let answer = wire.read_answer().await.unwrap();
 
     assert_eq!(answer.status, 200);
@@ -98,9 +75,7 @@ async fn an_absolute_target_that_agrees_with_host_is_forwarded_in_origin_form() 
 async fn http_1_0_and_http_2_clients_are_served() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send("GET / HTTP/1.0\r\nhost: one.test\r\n\r\n").await;
@@ -133,18 +108,11 @@ async fn health_check_shows_load_balancers_whether_the_router_is_serving() {
 
     let hostless = "GET /healthz HTTP/1.0\r\n\r\n";
 
-    for early in [
-        query,
-        hostless,
-        "GET / HTTP/1.0\r\n\r\n",
-        "GET / HTTP/1.1\r\nhost: one.test\r\n\r\n",
-    ] {
+    for early in [query, hostless, "GET / HTTP/1.0\r\n\r\n", "GET / HTTP/1.1\r\nhost: one.test\r\n\r\n"] {
         assert_eq!(send(early).await.status, 503, "there is no table yet");
     }
 
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     for query in [query, hostless, "GET /healthz HTTP/1.1\r\n\r\n"] {
         let answer = send(query).await;
         assert_eq!((answer.status, answer.body.as_slice()), (200, &b"ok\n"[..]));

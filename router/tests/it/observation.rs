@@ -11,59 +11,31 @@ use crate::harness::{World, eventually, route};
 async fn requests_are_counted_by_instance_type() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     for _ in 0..3 {
-        let body = world
-            .request(reqwest::Method::POST, "one.test", "/echo")
-            .body("12345")
-            .send()
-            .await
-            .unwrap();
+        let body = world.request(reqwest::Method::POST, "one.test", "/echo").body("12345").send().await.unwrap();
         assert_eq!(body.text().await.unwrap(), "12345");
     }
     assert_eq!(world.get("one.test", "/nothing").await.status(), 404);
     assert_eq!(world.get("unknown.test", "/").await.status(), 404);
 
     let labels = "workspace=\"test\",application=\"shop\",instance_type=\"web\"";
-    let count = |class: &str| {
-        world.metric(&format!(
-            "pm_router_requests_total{{{labels},class=\"{class}\"}}"
-        ))
-    };
+    let count = |class: &str| world.metric(&format!("pm_router_requests_total{{{labels},class=\"{class}\"}}"));
     eventually("every request is counted", || {
         // What is in flight is counted down last.
-        count("2xx") == 3.0
-            && count("4xx") == 1.0
-            && world.metric("pm_router_requests_in_flight") == 0.0
+        count("2xx") == 3.0 && count("4xx") == 1.0 && world.metric("pm_router_requests_in_flight") == 0.0
     })
     .await;
-    assert_eq!(
-        world.metric(&format!("pm_router_request_bytes_total{{{labels}}}")),
-        15.0
-    );
-    assert_eq!(
-        world.metric(&format!("pm_router_response_bytes_total{{{labels}}}")),
-        15.0
-    );
-    assert_eq!(
-        world.metric("pm_router_request_duration_seconds_count"),
-        4.0
-    );
-    assert_eq!(
-        world.metric("pm_router_refusals_total{code=\"no_route\"}"),
-        1.0
-    );
+    assert_eq!(world.metric(&format!("pm_router_request_bytes_total{{{labels}}}")), 15.0);
+    assert_eq!(world.metric(&format!("pm_router_response_bytes_total{{{labels}}}")), 15.0);
+    assert_eq!(world.metric("pm_router_request_duration_seconds_count"), 4.0);
+    assert_eq!(world.metric("pm_router_refusals_total{code=\"no_route\"}"), 1.0);
     assert_eq!(world.metric("pm_router_table_generation"), 1.0);
     for names in [Names::Hidden, Names::Shown] {
         let text = (world.router.metrics)(names);
         assert!(!text.contains("# EOF"), "{text}");
-        assert!(
-            text.contains("# TYPE pm_router_requests counter\n"),
-            "{text}"
-        );
+        assert!(text.contains("# TYPE pm_router_requests counter\n"), "{text}");
         // Without the last bucket there are no quantiles.
         let last = text.lines().find(|line| line.contains("le=\"+Inf\""));
         assert!(last.is_some_and(|line| line.ends_with(" 4")), "{text}");
@@ -79,23 +51,15 @@ async fn requests_are_counted_by_instance_type() {
 async fn every_request_leaves_one_line_in_the_access_log() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.access_log = true).await;
-    world
-        .publish(&[("one.test", route(&[(9, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(9, application.address)]))]).await;
 
-    assert_eq!(
-        world.get("one.test", "/path/x?token=secret").await.status(),
-        200
-    );
+    assert_eq!(world.get("one.test", "/path/x?token=secret").await.status(), 200);
     assert_eq!(world.get("unknown.test", "/").await.status(), 404);
     let log = world.directory.path().join("router/access.log");
     let mut lines: Vec<Value> = Vec::new();
     eventually("both lines are written", || {
         let text = std::fs::read_to_string(&log).unwrap();
-        lines = text
-            .lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect();
+        lines = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         lines.len() == 2
     })
     .await;
@@ -120,9 +84,7 @@ async fn every_request_leaves_one_line_in_the_access_log() {
 async fn the_access_log_names_the_host_of_an_http_2_request() {
     let application = Application::start("one").await;
     let world = World::start_with(|config| config.access_log = true).await;
-    world
-        .publish(&[("one.test", route(&[(9, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(9, application.address)]))]).await;
 
     let client = reqwest::Client::builder()
         .no_proxy()
@@ -167,16 +129,11 @@ async fn api_reports_which_table_is_applied() {
     }
     let answer = send("Bearer known").await;
     assert_eq!(answer.status(), 200);
-    let bytes = axum::body::to_bytes(answer.into_body(), 4096)
-        .await
-        .unwrap();
+    let bytes = axum::body::to_bytes(answer.into_body(), 4096).await.unwrap();
     let view: Value = serde_json::from_slice(&bytes).unwrap();
 
     assert_eq!(view["generation"], generation.0);
     assert_eq!(view["applied"], generation.0);
-    assert_eq!(
-        view["workers"],
-        serde_json::json!([generation.0, generation.0])
-    );
+    assert_eq!(view["workers"], serde_json::json!([generation.0, generation.0]));
     assert_eq!(view["routes"], 1);
 }

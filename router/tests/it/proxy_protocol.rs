@@ -5,11 +5,9 @@ use crate::harness::tls::TlsClient;
 use crate::harness::wire::Wire;
 use crate::harness::{World, listen_for_https, route};
 
-const REQUEST: &str =
-    "GET /headers HTTP/1.1\r\nhost: one.test\r\nx-forwarded-for: 203.0.113.9\r\n\r\n";
+const REQUEST: &str = "GET /headers HTTP/1.1\r\nhost: one.test\r\nx-forwarded-for: 203.0.113.9\r\n\r\n";
 const TEXT: &[u8] = b"PROXY TCP4 192.0.2.7 192.0.2.1 51234 443\r\n";
-const BINARY: &[u8] =
-    b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0f\xc0\0\x02\x07\xc0\0\x02\x01\xc8\x22\x01\xbb\x04\0\0";
+const BINARY: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0f\xc0\0\x02\x07\xc0\0\x02\x01\xc8\x22\x01\xbb\x04\0\0";
 const LOCAL: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
 
 async fn world(trusted: &[&str]) -> (World, Application) {
@@ -19,9 +17,7 @@ async fn world(trusted: &[&str]) -> (World, Application) {
         config.trusted_clients = trusted.iter().map(|range| range.parse().unwrap()).collect();
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     (world, application)
 }
 
@@ -39,9 +35,7 @@ async fn seen_addresses(world: &World, chunks: impl IntoIterator<Item = &[u8]>) 
 
 fn addresses(headers: &[u8]) -> String {
     let headers = String::from_utf8_lossy(headers);
-    let line = headers
-        .lines()
-        .find_map(|line| line.strip_prefix("x-forwarded-for: "));
+    let line = headers.lines().find_map(|line| line.strip_prefix("x-forwarded-for: "));
     line.unwrap_or_default().to_owned()
 }
 
@@ -52,17 +46,11 @@ async fn trusted_balancer_supplies_the_client_address() {
     for header in [TEXT, BINARY] {
         let combined = [header, REQUEST.as_bytes()].concat();
         assert_eq!(seen_addresses(&world, [&combined[..]]).await, "192.0.2.7");
-        assert_eq!(
-            seen_addresses(&world, combined.chunks(1)).await,
-            "192.0.2.7"
-        );
+        assert_eq!(seen_addresses(&world, combined.chunks(1)).await, "192.0.2.7");
     }
     let believed = "203.0.113.9, 127.0.0.1";
     for header in [&b"PROXY UNKNOWN\r\n"[..], LOCAL, b""] {
-        assert_eq!(
-            seen_addresses(&world, [header, REQUEST.as_bytes()]).await,
-            believed
-        );
+        assert_eq!(seen_addresses(&world, [header, REQUEST.as_bytes()]).await, believed);
     }
 }
 

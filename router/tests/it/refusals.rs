@@ -9,99 +9,21 @@ use crate::harness::{World, eventually, route};
 type Case = (&'static [u8], u16, &'static str, &'static str, &'static str);
 
 const CASES: &[Case] = &[
-    (
-        b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03UU",
-        400,
-        "bad_request",
-        "-",
-        "/",
-    ),
+    (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03UU", 400, "bad_request", "-", "/"),
     (b"SSH-2.0-OpenSSH_9.2\r\n", 400, "bad_request", "-", "/"),
-    (
-        b"G(T / HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        400,
-        "bad_request",
-        "-",
-        "/",
-    ),
-    (
-        b"GET /a b HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        400,
-        "bad_target",
-        "GET",
-        "/a",
-    ),
-    (
-        b"GET /a\tb HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        400,
-        "bad_target",
-        "GET",
-        "/a%09b",
-    ),
-    (
-        b"GET a HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        400,
-        "bad_target",
-        "GET",
-        "/",
-    ),
-    (
-        b"GET ?a HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        400,
-        "bad_target",
-        "GET",
-        "/",
-    ),
-    (
-        b"GET  / HTTP/1.1\r\nhost: one.test\r\n\r\n",
-        400,
-        "bad_target",
-        "GET",
-        "/",
-    ),
+    (b"G(T / HTTP/1.1\r\nhost: one.test\r\n\r\n", 400, "bad_request", "-", "/"),
+    (b"GET /a b HTTP/1.1\r\nhost: one.test\r\n\r\n", 400, "bad_target", "GET", "/a"),
+    (b"GET /a\tb HTTP/1.1\r\nhost: one.test\r\n\r\n", 400, "bad_target", "GET", "/a%09b"),
+    (b"GET a HTTP/1.1\r\nhost: one.test\r\n\r\n", 400, "bad_target", "GET", "/"),
+    (b"GET ?a HTTP/1.1\r\nhost: one.test\r\n\r\n", 400, "bad_target", "GET", "/"),
+    (b"GET  / HTTP/1.1\r\nhost: one.test\r\n\r\n", 400, "bad_target", "GET", "/"),
     (b"GET /\r\n", 505, "bad_version", "GET", "/"),
-    (
-        b"GET / HTTP/3.0\r\nhost: one.test\r\n\r\n",
-        505,
-        "bad_version",
-        "GET",
-        "/",
-    ),
-    (
-        b"PUT /x HTTP/1.1\r\nhost: one.test\r\nno colon\r\n\r\n",
-        400,
-        "bad_header",
-        "PUT",
-        "/x",
-    ),
-    (
-        b"GET / HTTP/1.1\r\nhost: one.test\r\nx : 1\r\n\r\n",
-        400,
-        "bad_header",
-        "GET",
-        "/",
-    ),
-    (
-        b"GET / HTTP/1.1\r\nhost: one.test\r\nx: a\x01b\r\n\r\n",
-        400,
-        "bad_header",
-        "GET",
-        "/",
-    ),
-    (
-        b"GET / HTTP/1.1\r\nhost: one.test\r\nx: a\r\n b\r\n\r\n",
-        400,
-        "bad_header",
-        "GET",
-        "/",
-    ),
-    (
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: x\r\n\r\n",
-        400,
-        "bad_length",
-        "POST",
-        "/",
-    ),
+    (b"GET / HTTP/3.0\r\nhost: one.test\r\n\r\n", 505, "bad_version", "GET", "/"),
+    (b"PUT /x HTTP/1.1\r\nhost: one.test\r\nno colon\r\n\r\n", 400, "bad_header", "PUT", "/x"),
+    (b"GET / HTTP/1.1\r\nhost: one.test\r\nx : 1\r\n\r\n", 400, "bad_header", "GET", "/"),
+    (b"GET / HTTP/1.1\r\nhost: one.test\r\nx: a\x01b\r\n\r\n", 400, "bad_header", "GET", "/"),
+    (b"GET / HTTP/1.1\r\nhost: one.test\r\nx: a\r\n b\r\n\r\n", 400, "bad_header", "GET", "/"),
+    (b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: x\r\n\r\n", 400, "bad_length", "POST", "/"),
     (
         b"POST / HTTP/1.1\r\nhost: one.test\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\n",
         400,
@@ -109,13 +31,7 @@ const CASES: &[Case] = &[
         "POST",
         "/",
     ),
-    (
-        b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: gzip\r\n\r\n",
-        501,
-        "bad_transfer_coding",
-        "POST",
-        "/",
-    ),
+    (b"POST / HTTP/1.1\r\nhost: one.test\r\ntransfer-encoding: gzip\r\n\r\n", 501, "bad_transfer_coding", "POST", "/"),
     (
         b"POST / HTTP/1.0\r\nhost: one.test\r\ntransfer-encoding: chunked\r\n\r\n",
         501,
@@ -130,21 +46,9 @@ const CASES: &[Case] = &[
         "POST",
         "/empty",
     ),
-    (
-        b"GET / HTTP/1.1\r\nhost: a/b\r\n\r\n",
-        400,
-        "bad_host",
-        "GET",
-        "/",
-    ),
+    (b"GET / HTTP/1.1\r\nhost: a/b\r\n\r\n", 400, "bad_host", "GET", "/"),
     (b"GET /x HTTP/1.1\r\n\r\n", 400, "no_host", "GET", "/x"),
-    (
-        b"GET /\"x\"?y HTTP/1.1\r\nhost: other.test\r\n\r\n",
-        404,
-        "no_route",
-        "GET",
-        "/%22x%22",
-    ),
+    (b"GET /\"x\"?y HTTP/1.1\r\nhost: other.test\r\n\r\n", 404, "no_route", "GET", "/%22x%22"),
 ];
 
 #[tokio::test]
@@ -156,9 +60,7 @@ async fn every_refusal_says_why_and_is_logged() {
         config.workers = 1;
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     for (request, status, code, _, _) in CASES {
         let mut wire = Wire::connect(world.address()).await;
@@ -202,8 +104,7 @@ async fn overlong_url_gets_a_specific_error() {
     for length in [65_535, 300_000] {
         let mut wire = Wire::connect(world.address()).await;
         let target = "a".repeat(length);
-        wire.send(format!("GET /{target} HTTP/1.1\r\nhost: one.test\r\n\r\n"))
-            .await;
+        wire.send(format!("GET /{target} HTTP/1.1\r\nhost: one.test\r\n\r\n")).await;
         let answer = wire.read_answer().await.expect("the client was reset");
         assert_eq!(answer.status, 414);
         assert_eq!(answer.header("x-pm-router-error"), Some("target_too_long"));
@@ -214,15 +115,10 @@ async fn overlong_url_gets_a_specific_error() {
 async fn refusal_waits_for_the_previous_response() {
     let application = crate::harness::backend::Application::start("one").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
-    wire.send(
-        "GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\nGET /a b HTTP/1.1\r\n\r\nGET / HTTP/1.1\r\n",
-    )
-    .await;
+    wire.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\nGET /a b HTTP/1.1\r\n\r\nGET / HTTP/1.1\r\n").await;
     eventually("the request arrives", || application.requests() == 1).await;
     application.open();
 

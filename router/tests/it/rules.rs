@@ -33,9 +33,7 @@ impl EchoSite {
         })
         .await;
         let world = World::with_https().await;
-        let generation = world
-            .pacemaker
-            .change_certificates(|all| all.tickets = secret());
+        let generation = world.pacemaker.change_certificates(|all| all.tickets = secret());
         world.wait_for_certs(generation).await;
         let site = Self { world, backend };
         site.publish(change).await;
@@ -50,8 +48,7 @@ impl EchoSite {
 
     async fn send(&self, line: &str, headers: &str) -> WireResponse {
         let mut wire = Wire::connect(self.world.address()).await;
-        wire.send(format!("{line} HTTP/1.1\r\nhost: a.test\r\n{headers}\r\n"))
-            .await;
+        wire.send(format!("{line} HTTP/1.1\r\nhost: a.test\r\n{headers}\r\n")).await;
         wire.read_answer().await.unwrap()
     }
 }
@@ -86,21 +83,8 @@ async fn open_path_needs_no_password_and_cannot_be_left() {
     for line in ["POST /hooks", "GET /hooks/a%20b?c=.."] {
         assert_eq!(site.send(line, "").await.status, 200, "{line}");
     }
-    for rest in [
-        "x",
-        "/../a",
-        "/%2E./a",
-        "/%252e%252e/a",
-        "/..;/a",
-        "/%c0%ae./a",
-        "/.%09./a",
-        "%2fa",
-    ] {
-        assert_eq!(
-            site.send(&format!("GET /hooks{rest}"), "").await.status,
-            401,
-            "{rest}"
-        );
+    for rest in ["x", "/../a", "/%2E./a", "/%252e%252e/a", "/..;/a", "/%c0%ae./a", "/.%09./a", "%2fa"] {
+        assert_eq!(site.send(&format!("GET /hooks{rest}"), "").await.status, 401, "{rest}");
     }
 }
 
@@ -111,10 +95,7 @@ async fn preflight_needs_no_password_and_shows_no_page() {
 
     let preflight = site.send("OPTIONS /", headers).await;
 
-    assert_eq!(
-        (preflight.status, preflight.header("content-length")),
-        (200, Some("0"))
-    );
+    assert_eq!((preflight.status, preflight.header("content-length")), (200, Some("0")));
     assert_eq!(site.send("GET /", headers).await.status, 401);
     assert_eq!(site.send("OPTIONS /", "").await.status, 401);
 }
@@ -129,10 +110,7 @@ async fn session_admits_bearer_tokens_until_the_password_changes() {
     let seen = String::from_utf8(site.send("GET /", &headers).await.body).unwrap();
     site.publish(|route| protect(route, "new")).await;
 
-    assert!(
-        seen.contains("Bearer token") && seen.contains(": anna"),
-        "{seen}"
-    );
+    assert!(seen.contains("Bearer token") && seen.contains(": anna"), "{seen}");
     assert_eq!(site.send("GET /", &headers).await.status, 401);
 }
 
@@ -157,8 +135,7 @@ async fn only_blocked_addresses_are_refused() {
 
     for (address, status) in [("192.0.2.1", 200), ("127.0.0.1", 403)] {
         let blocked = vec![address.parse().unwrap()];
-        site.publish(|route| route.rules.restrictions.blocked = blocked)
-            .await;
+        site.publish(|route| route.rules.restrictions.blocked = blocked).await;
         let response = site.send("GET /", "").await;
         assert_eq!(response.status, status);
         assert!(status == 403 || response.header("cache-control").is_none());
@@ -180,10 +157,7 @@ async fn redirects_of_a_mounted_type_keep_its_prefix() {
     let site = EchoSite::start(|route| {
         let mut docs = route.clone();
         docs.rules.strip = Some("/docs".to_owned());
-        docs.rules.redirects = vec![
-            "/old /new".to_owned(),
-            "/* https://a.test/docs/:splat".to_owned(),
-        ];
+        docs.rules.redirects = vec!["/old /new".to_owned(), "/* https://a.test/docs/:splat".to_owned()];
         route.paths.insert("/docs".to_owned(), docs);
     })
     .await;

@@ -23,12 +23,7 @@ async fn hung_pacemaker_delays_a_table_only_briefly() {
     let mut config = config(&directory, &endpoints[0]);
     config.client = Client::new(&endpoints, "token").unwrap();
     let router = router::start(config, shutdown.clone()).await.unwrap();
-    let world = World {
-        pacemaker,
-        router,
-        shutdown,
-        directory,
-    };
+    let world = World { pacemaker, router, shutdown, directory };
     let routes = [("one.test", route(&[(1, application.address)]))];
     world.publish(&routes).await;
 
@@ -53,24 +48,15 @@ async fn another_clusters_table_is_refused_whatever_its_generation() {
     let world = World::start().await;
     let of = |cluster: &str, generation, application: &Application| RoutingTable {
         cluster: cluster.to_owned(),
-        ..table(
-            Generation(generation),
-            &[("one.test", route(&[(1, application.address)]))],
-        )
+        ..table(Generation(generation), &[("one.test", route(&[(1, application.address)]))])
     };
     world.pacemaker.publish_table(of("a", 1, &ours));
     world.wait_applied(Generation(1)).await;
-    eventually("the report says whose the router is", || {
-        world.pacemaker.reported_cluster() == "a"
-    })
-    .await;
+    eventually("the report says whose the router is", || world.pacemaker.reported_cluster() == "a").await;
 
     let before = world.pacemaker.tables_served();
     world.pacemaker.publish_table(of("b", 99, &theirs));
-    eventually("it is given more than once", || {
-        world.pacemaker.tables_served() > before + 2
-    })
-    .await;
+    eventually("it is given more than once", || world.pacemaker.tables_served() > before + 2).await;
     assert_eq!(world.text("one.test").await, "ours");
 
     world.pacemaker.publish_table(of("a", 2, &theirs));
@@ -84,10 +70,7 @@ async fn saved_table_from_another_cluster_is_not_served() {
     let world = World::start().await;
     world.pacemaker.publish_table(RoutingTable {
         cluster: "a".to_owned(),
-        ..table(
-            Generation(7),
-            &[("one.test", route(&[(1, application.address)]))],
-        )
+        ..table(Generation(7), &[("one.test", route(&[(1, application.address)]))])
     });
     world.wait_applied(Generation(7)).await;
     let directory = world.stop().await;
@@ -100,17 +83,10 @@ async fn saved_table_from_another_cluster_is_not_served() {
         let mut wire = Wire::connect(router.address).await;
         wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
 
-        assert_eq!(
-            wire.read_answer().await.unwrap().status,
-            status,
-            "`{cluster}`"
-        );
+        assert_eq!(wire.read_answer().await.unwrap().status, status, "`{cluster}`");
 
         shutdown.cancel();
         drop(wire);
-        with_timeout("the router ends", router.finished)
-            .await
-            .unwrap()
-            .unwrap();
+        with_timeout("the router ends", router.finished).await.unwrap().unwrap();
     }
 }

@@ -77,10 +77,7 @@ async fn every_hostile_request_is_refused_or_forwarded_as_one() {
         let (backend, received) = Script::recording(answer).await;
         let world = World::start_with(|config| config.workers = 1).await;
         world
-            .publish(&[
-                ("one.test", route(&[(1, backend.address)])),
-                ("two.test", route(&[(1, backend.address)])),
-            ])
+            .publish(&[("one.test", route(&[(1, backend.address)])), ("two.test", route(&[(1, backend.address)]))])
             .await;
 
         let mut wire = Wire::connect(world.address()).await;
@@ -88,15 +85,8 @@ async fn every_hostile_request_is_refused_or_forwarded_as_one() {
         let first = wire.read_answer().await;
         match verdict {
             Verdict::Refused => {
-                assert!(
-                    first.as_ref().is_none_or(|answer| answer.status >= 400),
-                    "{name}: {first:?}"
-                );
-                assert_eq!(
-                    wire.read_to_end().await,
-                    b"",
-                    "{name}: the connection stays open"
-                );
+                assert!(first.as_ref().is_none_or(|answer| answer.status >= 400), "{name}: {first:?}");
+                assert_eq!(wire.read_to_end().await, b"", "{name}: the connection stays open");
             }
             Verdict::One(_) => assert_eq!(first.expect(name).status, 200, "{name}"),
             Verdict::Two => {
@@ -132,8 +122,8 @@ async fn every_hostile_request_is_refused_or_forwarded_as_one() {
 async fn settle(world: &World) {
     let mut since = std::time::Instant::now();
     eventually("the router is idle", || {
-        let is_idle = world.metric("pm_router_requests_in_flight") == 0.0
-            && world.metric("pm_router_connections_open") == 0.0;
+        let is_idle =
+            world.metric("pm_router_requests_in_flight") == 0.0 && world.metric("pm_router_connections_open") == 0.0;
         if !is_idle {
             since = std::time::Instant::now();
         }

@@ -20,11 +20,8 @@ async fn tables_swapped_under_load_lose_no_request() {
     let blue = Application::start("blue").await;
     let green = Application::start("green").await;
     let world = World::start().await;
-    let routes = [
-        route(&[(1, blue.address)]),
-        route(&[(1, blue.address), (2, green.address)]),
-        route(&[(2, green.address)]),
-    ];
+    let routes =
+        [route(&[(1, blue.address)]), route(&[(1, blue.address), (2, green.address)]), route(&[(2, green.address)])];
     world.publish(&[("one.test", routes[0].clone())]).await;
     let done = Arc::new(AtomicUsize::new(0));
     let stop = Arc::new(AtomicBool::new(false));
@@ -51,9 +48,7 @@ async fn tables_swapped_under_load_lose_no_request() {
     let mut swaps = 0;
     while done.load(Ordering::SeqCst) < MIN_REQUESTS || swaps < 50 {
         swaps += 1;
-        world
-            .publish(&[("one.test", routes[[1, 2, 1, 0][swaps % 4]].clone())])
-            .await;
+        world.publish(&[("one.test", routes[[1, 2, 1, 0][swaps % 4]].clone())]).await;
     }
     stop.store(true, Ordering::SeqCst);
 
@@ -96,10 +91,7 @@ async fn removed_router_stops_routing_even_after_a_restart() {
     let code = async |path| {
         let answer = world.get("one.test", path).await;
         let code = answer.headers().get("x-pm-router-error");
-        (
-            answer.status().as_u16(),
-            code.map(|code| code.to_str().unwrap().to_owned()),
-        )
+        (answer.status().as_u16(), code.map(|code| code.to_str().unwrap().to_owned()))
     };
     with_timeout("the router believes it", async {
         while code("/").await.0 == 200 {
@@ -113,12 +105,9 @@ async fn removed_router_stops_routing_even_after_a_restart() {
     let directory = world.stop().await;
     let dead_url = "http://127.0.0.1:1";
     let shutdown = CancellationToken::new();
-    let router = router::start(config(&directory, dead_url), shutdown.clone())
-        .await
-        .unwrap();
+    let router = router::start(config(&directory, dead_url), shutdown.clone()).await.unwrap();
     let mut wire = Wire::connect(router.address).await;
-    wire.send("GET /healthz HTTP/1.1\r\nhost: one.test\r\n\r\n")
-        .await;
+    wire.send("GET /healthz HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(wire.read_answer().await.unwrap().status, 503);
     shutdown.cancel();
 }
@@ -127,52 +116,33 @@ async fn removed_router_stops_routing_even_after_a_restart() {
 async fn a_restarted_router_serves_its_last_table_without_a_pacemaker() {
     let application = Application::start("one").await;
     let world = World::start().await;
-    let generation = world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    let generation = world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     let cache_file = world.directory.path().join("router/routes.json");
     eventually("the table is on disk", || {
-        std::fs::read_to_string(&cache_file)
-            .is_ok_and(|text| text.contains(&format!("\"generation\":{generation}")))
+        std::fs::read_to_string(&cache_file).is_ok_and(|text| text.contains(&format!("\"generation\":{generation}")))
     })
     .await;
     let directory = world.stop().await;
     // The last word of a pacemaker is an hour old.
     let hour_ago = std::time::SystemTime::now() - std::time::Duration::from_secs(3600);
     for name in ["routes.json", "routes.new.json"] {
-        let file = std::fs::File::options()
-            .write(true)
-            .open(directory.path().join("router").join(name));
+        let file = std::fs::File::options().write(true).open(directory.path().join("router").join(name));
         file.unwrap().set_modified(hour_ago).unwrap();
     }
 
     let shutdown = CancellationToken::new();
-    let router = router::start(config(&directory, "http://127.0.0.1:9"), shutdown.clone())
-        .await
-        .unwrap();
+    let router = router::start(config(&directory, "http://127.0.0.1:9"), shutdown.clone()).await.unwrap();
     let metrics = (router.metrics)(Names::Hidden);
-    let age: f64 = metrics
-        .lines()
-        .find_map(|line| {
-            line.strip_prefix("pm_router_table_age_seconds ")?
-                .parse()
-                .ok()
-        })
-        .unwrap();
+    let age: f64 =
+        metrics.lines().find_map(|line| line.strip_prefix("pm_router_table_age_seconds ")?.parse().ok()).unwrap();
     assert!((3600.0..3700.0).contains(&age), "{age}");
-    assert!(
-        metrics.contains("pm_router_pacemaker_contact 0"),
-        "{metrics}"
-    );
+    assert!(metrics.contains("pm_router_pacemaker_contact 0"), "{metrics}");
     let mut wire = Wire::connect(router.address).await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(wire.read_answer().await.unwrap().body, b"one");
 
     shutdown.cancel();
-    with_timeout("the router ends", router.finished)
-        .await
-        .unwrap()
-        .unwrap();
+    with_timeout("the router ends", router.finished).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -181,9 +151,7 @@ async fn corrupt_table_on_disk_is_ignored() {
     std::fs::create_dir(directory.path().join("router")).unwrap();
     std::fs::write(directory.path().join("router/routes.json"), "{\"form").unwrap();
     let shutdown = CancellationToken::new();
-    let router = router::start(config(&directory, "http://127.0.0.1:9"), shutdown)
-        .await
-        .unwrap();
+    let router = router::start(config(&directory, "http://127.0.0.1:9"), shutdown).await.unwrap();
 
     let mut wire = Wire::connect(router.address).await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
@@ -195,33 +163,22 @@ async fn a_removed_instance_is_reported_until_its_last_request_ends() {
     let old = Application::start("old").await;
     let new = Application::start("new").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(7, old.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(7, old.address)]))]).await;
     let mut wire = Wire::connect(world.address()).await;
-    wire.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n")
-        .await;
+    wire.send("GET /wait HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     eventually("the request arrives", || old.requests() == 1).await;
 
-    let generation = world
-        .publish(&[("one.test", route(&[(8, new.address)]))])
-        .await;
+    let generation = world.publish(&[("one.test", route(&[(8, new.address)]))]).await;
     assert_eq!(world.pacemaker.in_flight(7), Some(1));
     assert_eq!(world.text("one.test").await, "new");
     assert_eq!(world.pacemaker.in_flight(7), Some(1));
     old.open();
 
     assert_eq!(wire.read_answer().await.unwrap().body, b"old");
-    eventually("its end is reported", || {
-        world.pacemaker.in_flight(7) == Some(0)
-    })
-    .await;
+    eventually("its end is reported", || world.pacemaker.in_flight(7) == Some(0)).await;
     let reports = world.pacemaker.reports();
     assert!(
-        reports
-            .iter()
-            .filter(|report| report.routes < generation)
-            .all(|report| report.in_flight.is_empty()),
+        reports.iter().filter(|report| report.routes < generation).all(|report| report.in_flight.is_empty()),
         "an instance of the table was reported as leaving"
     );
     assert!(reports.is_sorted_by_key(|report| (report.routes, report.sequence)));
@@ -233,22 +190,14 @@ async fn an_older_table_is_ignored() {
     let old = Application::start("old").await;
     let world = World::start().await;
     for _ in 0..3 {
-        world
-            .publish(&[("one.test", route(&[(2, new.address)]))])
-            .await;
+        world.publish(&[("one.test", route(&[(2, new.address)]))]).await;
     }
 
-    world.pacemaker.publish_table(table(
-        Generation(1),
-        &[("one.test", route(&[(1, old.address)]))],
-    ));
+    world.pacemaker.publish_table(table(Generation(1), &[("one.test", route(&[(1, old.address)]))]));
     for _ in 0..20 {
         assert_eq!(world.text("one.test").await, "new");
     }
-    world.pacemaker.publish_table(table(
-        Generation(9),
-        &[("one.test", route(&[(1, old.address)]))],
-    ));
+    world.pacemaker.publish_table(table(Generation(9), &[("one.test", route(&[(1, old.address)]))]));
     world.wait_applied(Generation(9)).await;
     assert_eq!(world.text("one.test").await, "old");
 }
@@ -264,18 +213,12 @@ async fn held_request_proceeds_when_a_backend_appears() {
     let mut wires = Vec::new();
     for _ in 0..8 {
         let mut wire = Wire::connect(world.address()).await;
-        wire.send("POST /echo HTTP/1.1\r\nhost: one.test\r\ncontent-length: 2\r\n\r\nhi")
-            .await;
+        wire.send("POST /echo HTTP/1.1\r\nhost: one.test\r\ncontent-length: 2\r\n\r\nhi").await;
         wires.push(wire);
     }
-    eventually("the requests are held", || {
-        world.metric("pm_router_requests_held") == 8.0
-    })
-    .await;
+    eventually("the requests are held", || world.metric("pm_router_requests_held") == 8.0).await;
     world.publish(&[("one.test", held_route)]).await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     for mut wire in wires {
         assert_eq!(wire.read_answer().await.unwrap().body, b"hi");
@@ -302,10 +245,7 @@ async fn held_request_fails_at_its_timeout() {
 async fn canned_backend(text: &'static str) -> Script {
     Script::start(move |mut stream, _| async move {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-        let answer = format!(
-            "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{text}",
-            text.len()
-        );
+        let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{text}", text.len());
         let mut buffer = [0; 4096];
         while let Ok(1..) = stream.read(&mut buffer).await {
             stream.write_all(answer.as_bytes()).await.unwrap();
@@ -318,9 +258,7 @@ async fn canned_backend(text: &'static str) -> Script {
 async fn an_address_reused_by_another_instance_gets_no_old_connection() {
     let backend = canned_backend("x").await;
     let world = World::start_with(|config| config.workers = 1).await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
     let mut wire = Wire::connect(world.address()).await;
     for _ in 0..5 {
         wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
@@ -330,15 +268,9 @@ async fn an_address_reused_by_another_instance_gets_no_old_connection() {
     let opened = backend.connections();
     assert!(opened < 5, "connections are kept");
 
-    world
-        .publish(&[("two.test", route(&[(2, backend.address)]))])
-        .await;
+    world.publish(&[("two.test", route(&[(2, backend.address)]))]).await;
     wire.send("GET / HTTP/1.1\r\nhost: two.test\r\n\r\n").await;
     assert_eq!(wire.read_answer().await.unwrap().status, 200);
 
-    assert_eq!(
-        backend.connections(),
-        opened + 1,
-        "the old instance's connection was used"
-    );
+    assert_eq!(backend.connections(), opened + 1, "the old instance's connection was used");
 }

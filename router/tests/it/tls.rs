@@ -14,9 +14,7 @@ use crate::harness::{World, config, eventually, listen_for_https, route, with_ti
 async fn world(certificates: &[&Certificate]) -> (World, Application) {
     let application = Application::start("one").await;
     let world = World::with_https().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     world.publish_certs(certificates).await;
     (world, application)
 }
@@ -34,11 +32,7 @@ async fn certificate_is_selected_by_sni_hostname() {
     let (world, _application) = world(&[&exact, &wildcard]).await;
     let client = TlsClient::new();
 
-    for (name, presented) in [
-        ("one.test", &exact),
-        ("ONE.test", &exact),
-        ("two.test", &wildcard),
-    ] {
+    for (name, presented) in [("one.test", &exact), ("ONE.test", &exact), ("two.test", &wildcard)] {
         let wire = client.connect(world.https(), name).await;
         assert!(wire.was_presented(presented), "{name}");
     }
@@ -48,10 +42,7 @@ async fn certificate_is_selected_by_sni_hostname() {
         let (_, presented) = x509_parser::parse_x509_certificate(&wire.peer_cert())
             .map(|(rest, presented)| (rest.len(), presented.subject().to_string()))
             .unwrap();
-        assert_eq!(
-            presented, "CN=No certificate for this hostname",
-            "{unknown}"
-        );
+        assert_eq!(presented, "CN=No certificate for this hostname", "{unknown}");
         assert!(is_served(&mut wire).await);
     }
 }
@@ -83,9 +74,7 @@ async fn a_router_that_starts_without_any_pacemaker_speaks_tls_at_once() {
 
     let mut config = config(&directory, "http://127.0.0.1:1");
     listen_for_https(&mut config);
-    let router = router::start(config, CancellationToken::new())
-        .await
-        .unwrap();
+    let router = router::start(config, CancellationToken::new()).await.unwrap();
     let address = router.https_address.unwrap();
 
     let mut wire = client.connect(address, "one.test").await;
@@ -155,10 +144,7 @@ async fn stalled_handshake_times_out() {
     for mut wire in slow {
         assert_eq!(wire.read_to_end().await, b"");
     }
-    eventually("they are closed", || {
-        world.metric("pm_router_connections_open") == 0.0
-    })
-    .await;
+    eventually("they are closed", || world.metric("pm_router_connections_open") == 0.0).await;
 }
 
 #[tokio::test]
@@ -169,8 +155,5 @@ async fn a_removed_router_forgets_its_certificates() {
 
     world.pacemaker.remove_node(true);
 
-    eventually("they are gone", || {
-        !file.exists() && world.metric("pm_router_certificate_names ") == 0.0
-    })
-    .await;
+    eventually("they are gone", || !file.exists() && world.metric("pm_router_certificate_names ") == 0.0).await;
 }

@@ -33,17 +33,10 @@ async fn others_are_served_while_slowhttptest_sends_and_reads_slowly() {
     let slow = Application::start("slow").await;
     let (world, application) = world().await;
     world
-        .publish(&[
-            ("127.0.0.1", route(&[(1, slow.address)])),
-            ("one.test", route(&[(2, application.address)])),
-        ])
+        .publish(&[("127.0.0.1", route(&[(1, slow.address)])), ("one.test", route(&[(2, application.address)]))])
         .await;
     let mut tools = JoinSet::new();
-    for (mode, path, connections) in [
-        ("-H", "/", "200"),
-        ("-B", "/collect", "200"),
-        ("-X", "/large", "50"),
-    ] {
+    for (mode, path, connections) in [("-H", "/", "200"), ("-B", "/collect", "200"), ("-X", "/large", "50")] {
         let mut command = Command::new(&slowhttptest);
         command
             .args([mode, "-u", &format!("http://{}{path}", world.address())])
@@ -72,9 +65,7 @@ async fn others_are_served_while_slowhttptest_sends_and_reads_slowly() {
 async fn world() -> (World, Application) {
     let application = Application::start("one").await;
     let world = World::with_https().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
     world.publish_certs(&[&certificate(&["one.test"])]).await;
     (world, application)
 }

@@ -19,9 +19,7 @@ async fn canned_backend(answer: &'static [u8]) -> (World, Arc<Mutex<Vec<Vec<u8>>
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
     (world, received, backend)
 }
 
@@ -52,10 +50,7 @@ async fn a_url_arrives_byte_for_byte() {
         let found = received[seen..].split(|byte| *byte == b'\r').next();
         seen = received.len();
         let expected = [&b"GET "[..], expected, b" HTTP/1.1"].concat();
-        assert_eq!(
-            found.unwrap().escape_ascii().to_string(),
-            expected.escape_ascii().to_string()
-        );
+        assert_eq!(found.unwrap().escape_ascii().to_string(), expected.escape_ascii().to_string());
     }
 }
 
@@ -73,14 +68,10 @@ async fn http_1_2_request_is_served_as_http_1_1() {
 async fn hundreds_of_header_lines_pass_both_ways() {
     let lines: String = (0..250).map(|n| format!("x-{n}: {n}\r\n")).collect();
     let answer = format!("HTTP/1.1 200 OK\r\n{lines}content-length: 2\r\n\r\nok");
-    let (world, received, _backend) =
-        canned_backend(Box::leak(answer.into_boxed_str()).as_bytes()).await;
+    let (world, received, _backend) = canned_backend(Box::leak(answer.into_boxed_str()).as_bytes()).await;
 
     let mut wire = Wire::connect(world.address()).await;
-    wire.send(format!(
-        "GET / HTTP/1.1\r\nhost: one.test\r\n{lines}cookie: a\r\n\r\n"
-    ))
-    .await;
+    wire.send(format!("GET / HTTP/1.1\r\nhost: one.test\r\n{lines}cookie: a\r\n\r\n")).await;
     let answer = wire.read_answer().await.unwrap();
 
     assert_eq!((answer.status, &answer.body[..]), (200, &b"ok"[..]));
@@ -105,11 +96,7 @@ async fn get_body_is_forwarded_and_its_backend_connection_is_not_reused() {
     let received = received.lock().unwrap().clone();
     assert!(received[0].ends_with(b"\r\n\r\n5\r\nhello\r\n0\r\n\r\n"));
     assert!(find(&received[0], b"connection: close\r\n").is_some());
-    assert_eq!(
-        backend.connections(),
-        2,
-        "the next request could be taken for its body"
-    );
+    assert_eq!(backend.connections(), 2, "the next request could be taken for its body");
 }
 
 #[tokio::test]
@@ -120,28 +107,17 @@ async fn nonstandard_responses_are_parsed_leniently() {
                b\r\nhello world\r\n0\r\n\r\n"[..],
             "hello world",
         ),
-        (
-            b"HTTP/1.0 200 OK\r\ntransfer-encoding: chunked\r\n\r\nb\r\nhello world\r\n0\r\n\r\n",
-            "hello world",
-        ),
+        (b"HTTP/1.0 200 OK\r\ntransfer-encoding: chunked\r\n\r\nb\r\nhello world\r\n0\r\n\r\n", "hello world"),
         (b"HTTP/1.1 200 OK\r\ncontent-length: 2, 2\r\n\r\nok", "ok"),
         (b"HTTP/1.1 200\r\ncontent-length: 2\r\n\r\nok", "ok"),
         (b"HTTP/1.1 200 OK\nx: a\n b\ncontent-length: 2\n\nok", "ok"),
-        (
-            b"HTTP/1.1 200 OK\r\nx : a\r\ny z\r\ncontent-length: 2\r\n\r\nok",
-            "ok",
-        ),
+        (b"HTTP/1.1 200 OK\r\nx : a\r\ny z\r\ncontent-length: 2\r\n\r\nok", "ok"),
     ] {
         let (world, _, _backend) = canned_backend(answer).await;
         for _ in 0..2 {
             let found = world.get("one.test", "/").await;
             assert_eq!(found.status(), 200, "{}", answer.escape_ascii());
-            assert_eq!(
-                found.text().await.unwrap(),
-                body,
-                "{}",
-                answer.escape_ascii()
-            );
+            assert_eq!(found.text().await.unwrap(), body, "{}", answer.escape_ascii());
         }
     }
 }
@@ -152,22 +128,14 @@ async fn chunked_http_1_0_response_may_arrive_in_pieces() {
         let mut buffer = [0; 1024];
         let _read = stream.read(&mut buffer).await;
         let mut ticker = tokio::time::interval(Duration::from_millis(50));
-        for chunk in [
-            "HTT",
-            "P/1.0 200 OK\r\n",
-            "transfer-encoding: chunked\r\n\r",
-            "\n2\r\nok\r\n",
-            "0\r\n\r\n",
-        ] {
+        for chunk in ["HTT", "P/1.0 200 OK\r\n", "transfer-encoding: chunked\r\n\r", "\n2\r\nok\r\n", "0\r\n\r\n"] {
             ticker.tick().await;
             stream.write_all(chunk.as_bytes()).await.unwrap();
         }
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     for _ in 0..2 {
         assert_eq!(world.text("one.test").await, "ok");
@@ -184,14 +152,8 @@ async fn interim_responses_arrive_before_the_final_one() {
     let mut wire = Wire::connect(world.address()).await;
     for _ in 0..2 {
         wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
-        assert_eq!(
-            wire.read_head().await.unwrap(),
-            "HTTP/1.1 103 Early Hints\r\nlink: </a.css>; rel=preload\r\n\r\n"
-        );
-        assert_eq!(
-            wire.read_head().await.unwrap(),
-            "HTTP/1.1 102 Processing\r\n\r\n"
-        );
+        assert_eq!(wire.read_head().await.unwrap(), "HTTP/1.1 103 Early Hints\r\nlink: </a.css>; rel=preload\r\n\r\n");
+        assert_eq!(wire.read_head().await.unwrap(), "HTTP/1.1 102 Processing\r\n\r\n");
         assert_eq!(wire.read_answer().await.unwrap().body, b"ok");
     }
 
@@ -211,9 +173,7 @@ async fn interim_response_does_not_wait_for_the_final_one() {
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send("GET / HTTP/1.1\r\nhost: one.test\r\n\r\n").await;

@@ -38,24 +38,13 @@ async fn upload(world: &World, host: &str) -> Wire {
 #[tokio::test]
 async fn client_receives_the_response_when_the_application_rejects_an_upload() {
     for (answer, says_so) in [
-        (
-            &b"HTTP/1.0 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n"[..],
-            true,
-        ),
-        (
-            b"HTTP/1.1 413 Too Large\r\ncontent-length: 8\r\nconnection: close\r\n\r\ntoo big\n",
-            true,
-        ),
-        (
-            b"HTTP/1.1 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n",
-            false,
-        ),
+        (&b"HTTP/1.0 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n"[..], true),
+        (b"HTTP/1.1 413 Too Large\r\ncontent-length: 8\r\nconnection: close\r\n\r\ntoo big\n", true),
+        (b"HTTP/1.1 413 Too Large\r\ncontent-length: 8\r\n\r\ntoo big\n", false),
     ] {
         let backend = refusing_backend(answer).await;
         let world = World::start().await;
-        world
-            .publish(&[("one.test", route(&[(1, backend.address)]))])
-            .await;
+        world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
         for _ in 0..5 {
             let mut wire = upload(&world, "one.test").await;
             let answer = wire.read_answer().await.expect("the client was reset");
@@ -78,10 +67,7 @@ async fn client_receives_the_response_when_the_router_rejects_an_upload() {
         assert_eq!(answer.header("connection"), Some("close"));
         assert_eq!(wire.read_to_end().await, b"");
     }
-    eventually("nobody is waited for any more", || {
-        world.metric("pm_router_connections_open") == 0.0
-    })
-    .await;
+    eventually("nobody is waited for any more", || world.metric("pm_router_connections_open") == 0.0).await;
 }
 
 #[tokio::test]
@@ -89,14 +75,8 @@ async fn a_small_upload_that_is_refused_leaves_the_connection_usable() {
     let world = World::start().await;
     world.publish(&[]).await;
     let mut wire = Wire::connect(world.address()).await;
-    for framing in [
-        "content-length: 5\r\n\r\nhello",
-        "transfer-encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n",
-    ] {
-        wire.send(format!(
-            "POST / HTTP/1.1\r\nhost: unknown.test\r\n{framing}"
-        ))
-        .await;
+    for framing in ["content-length: 5\r\n\r\nhello", "transfer-encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"] {
+        wire.send(format!("POST / HTTP/1.1\r\nhost: unknown.test\r\n{framing}")).await;
         let answer = wire.read_answer().await.unwrap();
         assert_eq!((answer.status, answer.header("connection")), (404, None));
     }

@@ -31,23 +31,16 @@ struct Machine {
 impl Machine {
     fn start() -> Self {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP)).unwrap();
-        socket
-            .bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into())
-            .unwrap();
+        socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         socket.listen(1).unwrap();
         socket.set_nonblocking(true).unwrap();
         let listener = TcpListener::from_std(socket.into()).unwrap();
-        Self {
-            address: listener.local_addr().unwrap(),
-            listener,
-        }
+        Self { address: listener.local_addr().unwrap(), listener }
     }
 
     /// Takes the router's connection, and nothing else ever again.
     async fn vanish(self) -> Vanished {
-        let (accepted, _) = with_timeout("the router connects", self.listener.accept())
-            .await
-            .unwrap();
+        let (accepted, _) = with_timeout("the router connects", self.listener.accept()).await.unwrap();
         let mut streams = vec![accepted];
         for _ in 0..BACKLOG_FILL {
             let connecting = TcpStream::connect(self.address);
@@ -55,14 +48,8 @@ impl Machine {
                 streams.push(connected.unwrap());
             }
         }
-        assert!(
-            streams.len() <= BACKLOG_FILL,
-            "new connections are still taken"
-        );
-        Vanished {
-            _listener: self.listener,
-            _streams: streams,
-        }
+        assert!(streams.len() <= BACKLOG_FILL, "new connections are still taken");
+        Vanished { _listener: self.listener, _streams: streams }
     }
 }
 
@@ -89,17 +76,12 @@ async fn a_get_that_waits_for_a_vanished_machine_is_answered_by_another() {
     let _vanished = machine.vanish().await;
 
     let removed_at = Instant::now();
-    world
-        .publish(&[("one.test", route(&[(2, other.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(2, other.address)]))]).await;
 
     let answer = with_timeout("another answers", waiting).await.unwrap();
     assert_eq!(answer.status(), 200);
     assert_eq!(answer.text().await.unwrap(), "other");
-    assert!(
-        removed_at.elapsed() < Duration::from_secs(8),
-        "{removed_at:?}"
-    );
+    assert!(removed_at.elapsed() < Duration::from_secs(8), "{removed_at:?}");
 }
 
 #[tokio::test]
@@ -153,9 +135,7 @@ async fn a_post_that_waits_for_a_vanished_machine_is_not_sent_to_another() {
     let waiting = spawn_request(&world, Method::POST);
     let _vanished = machine.vanish().await;
 
-    world
-        .publish(&[("one.test", route(&[(2, other.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(2, other.address)]))]).await;
 
     let answer = with_timeout("its time is over", waiting).await.unwrap();
     assert_eq!(answer.status(), 504);
@@ -182,15 +162,11 @@ async fn slow_backend_removed_from_the_table_finishes_its_requests() {
     .await;
     let (other, received) = Script::recording(|_| None).await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, slow.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, slow.address)]))]).await;
     let waiting = spawn_request(&world, Method::GET);
     eventually("it is asked", || slow.connections() == 1).await;
 
-    world
-        .publish(&[("one.test", route(&[(2, other.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(2, other.address)]))]).await;
     // It is looked after once at least, which shows as a connection that nothing is asked over.
     eventually("it is looked after", || slow.connections() > 1).await;
     release.notify_one();

@@ -50,18 +50,15 @@ async fn open(world: &World) -> Wire {
 async fn a_websocket_echoes_through_the_router() {
     let (backend, head) = echo().await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = open(&world).await;
     for message in [&b"hello"[..], &[0, 255, 13, 10], &vec![7; 100_000]] {
         let (mut reader, mut writer) = wire.stream.split();
         let mut answer = vec![0; message.len()];
-        let (sent, received) = with_timeout("the echo", async {
-            tokio::join!(writer.write_all(message), reader.read_exact(&mut answer))
-        })
-        .await;
+        let (sent, received) =
+            with_timeout("the echo", async { tokio::join!(writer.write_all(message), reader.read_exact(&mut answer)) })
+                .await;
         sent.unwrap();
         received.unwrap();
         assert!(answer == message, "the bytes changed");
@@ -77,40 +74,26 @@ async fn a_websocket_echoes_through_the_router() {
 async fn a_tunnel_counts_as_in_flight_until_it_ends() {
     let (backend, _) = echo().await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(7, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(7, backend.address)]))]).await;
     let wire = open(&world).await;
 
     world.publish(&[("one.test", route(&[]))]).await;
     assert_eq!(world.pacemaker.in_flight(7), Some(1));
     drop(wire);
 
-    eventually("the tunnel's end is reported", || {
-        world.pacemaker.in_flight(7) == Some(0)
-    })
-    .await;
+    eventually("the tunnel's end is reported", || world.pacemaker.in_flight(7) == Some(0)).await;
 }
 
 #[tokio::test]
 async fn nothing_is_forwarded_before_the_backend_agrees() {
     let (backend, received) = Script::recording(|_| None).await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
-    wire.send(format!(
-        "{UPGRADE_REQUEST}GET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n"
-    ))
-    .await;
+    wire.send(format!("{UPGRADE_REQUEST}GET /smuggled HTTP/1.1\r\nhost: one.test\r\n\r\n")).await;
     eventually("the request arrives", || {
-        received
-            .lock()
-            .unwrap()
-            .first()
-            .is_some_and(|bytes| find(bytes, b"\r\n\r\n").is_some())
+        received.lock().unwrap().first().is_some_and(|bytes| find(bytes, b"\r\n\r\n").is_some())
     })
     .await;
     drop(wire);
@@ -125,9 +108,7 @@ async fn nothing_is_forwarded_before_the_backend_agrees() {
 async fn refused_upgrade_is_forwarded_as_an_ordinary_response() {
     let application = Application::start("plain").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send(UPGRADE_REQUEST.replace("/chat", "/")).await;
@@ -141,9 +122,7 @@ async fn refused_upgrade_is_forwarded_as_an_ordinary_response() {
 async fn h2c_upgrade_is_not_tunneled() {
     let application = Application::start("plain").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send(
@@ -167,8 +146,7 @@ async fn any_protocol_except_http_is_tunneled_even_after_a_request_body() {
         let head = wire.read_head().await.unwrap();
         assert!(head.contains("upgrade: tcp\r\n"), "{head}");
         assert_eq!(wire.read_bytes(2).await, b"{}");
-        wire.send("HTTP/1.1 101 UPGRADED\r\nconnection: Upgrade\r\nupgrade: tcp\r\n\r\nhello")
-            .await;
+        wire.send("HTTP/1.1 101 UPGRADED\r\nconnection: Upgrade\r\nupgrade: tcp\r\n\r\nhello").await;
         stream = wire.stream;
         let mut buffer = [0; 64];
         while let Ok(read @ 1..) = stream.read(&mut buffer).await {
@@ -177,9 +155,7 @@ async fn any_protocol_except_http_is_tunneled_even_after_a_request_body() {
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send(
@@ -198,15 +174,12 @@ async fn any_protocol_except_http_is_tunneled_even_after_a_request_body() {
 async fn connection_stays_usable_after_a_declined_upgrade() {
     let application = Application::start("plain").await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, application.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, application.address)]))]).await;
 
     let mut wire = Wire::connect(world.address()).await;
     wire.send(UPGRADE_REQUEST.replace("/chat", "/")).await;
     assert_eq!(wire.read_answer().await.unwrap().status, 200);
-    wire.send("GET /path/a\"b HTTP/1.1\r\nhost: one.test\r\n\r\n")
-        .await;
+    wire.send("GET /path/a\"b HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
     assert_eq!(wire.read_answer().await.unwrap().body, b"/path/a\"b");
     wire.send("GET /a b HTTP/1.1\r\n\r\n").await;
     let answer = wire.read_answer().await.unwrap();
@@ -223,9 +196,7 @@ async fn unsolicited_101_is_an_invalid_response() {
     })
     .await;
     let world = World::start().await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
 
     let answer = world.get("one.test", "/").await;
     assert_eq!(answer.status(), 502);
@@ -239,9 +210,7 @@ async fn tunnels_end_with_the_drain() {
         config.drain_limit = std::time::Duration::from_millis(200);
     })
     .await;
-    world
-        .publish(&[("one.test", route(&[(1, backend.address)]))])
-        .await;
+    world.publish(&[("one.test", route(&[(1, backend.address)]))]).await;
     let mut wire = open(&world).await;
 
     let stopped = tokio::spawn(world.stop());

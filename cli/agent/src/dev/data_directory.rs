@@ -87,11 +87,8 @@ impl DataDirectory {
         if let Some(secrets) = self.read("secrets.json")? {
             return Ok(secrets);
         }
-        let secrets = Secrets {
-            node_key: random_text()?,
-            administrator_token: random_text()?,
-            node_token: random_text()?,
-        };
+        let secrets =
+            Secrets { node_key: random_text()?, administrator_token: random_text()?, node_token: random_text()? };
         self.write("secrets.json", &secrets)?;
         Ok(secrets)
     }

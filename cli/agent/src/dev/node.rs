@@ -70,22 +70,13 @@ impl RunningNode {
     ///
     /// # Errors
     /// When one of them cannot start, or the data directory is damaged.
-    pub async fn start(
-        settings: &Settings,
-        data: &DataDirectory,
-        roles: &mut Roles,
-    ) -> Result<Self, Error> {
+    pub async fn start(settings: &Settings, data: &DataDirectory, roles: &mut Roles) -> Result<Self, Error> {
         let listener = ports::bind(settings.api_port, "API", &["api_port"])?;
         let router_port = ports::reserve(settings.router_port, &["router_port"])?;
-        let https_port = settings
-            .https_port
-            .map(|port| ports::reserve(port, &["https_port"]))
-            .transpose()?;
+        let https_port = settings.https_port.map(|port| ports::reserve(port, &["https_port"])).transpose()?;
         let router = router_port.address();
         let https = https_port.as_ref().map(host::port::Reservation::address);
-        let api = listener
-            .local_addr()
-            .map_err(|error| Error::new("read the address of the API", error))?;
+        let api = listener.local_addr().map_err(|error| Error::new("read the address of the API", error))?;
         let shutdown = roles.shutdown();
         let secrets = data.secrets()?;
         let mut start = Start {
@@ -94,8 +85,7 @@ impl RunningNode {
             api,
             router,
             https,
-            program: std::env::current_exe()
-                .map_err(|error| Error::new("find the pm executable", error))?,
+            program: std::env::current_exe().map_err(|error| Error::new("find the pm executable", error))?,
             client: client(api, &secrets.node_token)?,
             secrets,
             starter: Starter {
@@ -123,8 +113,7 @@ impl RunningNode {
 
 impl Start<'_> {
     fn serve(&mut self, listener: std::net::TcpListener) -> Result<(), Error> {
-        let listener = TcpListener::from_std(listener)
-            .map_err(|error| Error::new("listen for the API", error))?;
+        let listener = TcpListener::from_std(listener).map_err(|error| Error::new("listen for the API", error))?;
         let hashes = self.token_hashes();
         let starter = &mut self.starter;
         let machine = Machine {
@@ -136,10 +125,7 @@ impl Start<'_> {
         };
         let collector = starter.statistics.clone().run(starter.shutdown.clone());
         starter.roles.watch("statistics", host::spawn(collector));
-        let server = starter
-            .port
-            .clone()
-            .serve(listener, machine, starter.shutdown.clone());
+        let server = starter.port.clone().serve(listener, machine, starter.shutdown.clone());
         starter.roles.watch("API", host::spawn(server));
         Ok(())
     }
@@ -154,16 +140,11 @@ impl Start<'_> {
         self.keep_registered(registered.as_ref().ok().copied());
         let node = match (registered, known) {
             (Err(error), Some(known)) if is_storage_full(&error) => known,
-            (registered, _) => {
-                registered.map_err(|error| api_error(self.api, "register this node", error))?
-            }
+            (registered, _) => registered.map_err(|error| api_error(self.api, "register this node", error))?,
         };
         match known {
             Some(known) if known == node => Ok(()),
-            Some(known) => Err(Error::new(
-                "start the node",
-                Reason::OtherNode { known, node },
-            )),
+            Some(known) => Err(Error::new("start the node", Reason::OtherNode { known, node })),
             None => {
                 self.data.save_node(node)?;
                 self.start_heart_and_router(node).await
@@ -184,17 +165,11 @@ impl Start<'_> {
         let config = pacemaker::Config {
             node_key: self.secrets.node_key.clone(),
             cluster_hostname: self.settings.cluster_hostname.to_ascii_lowercase(),
-            routers: RouterPorts {
-                http: self.router.port(),
-                https: self.https.map(|address| address.port()),
-            },
+            routers: RouterPorts { http: self.router.port(), https: self.https.map(|address| address.port()) },
             administrator_token: self.secrets.administrator_token.clone(),
             node_token: self.secrets.node_token.clone(),
             settings,
-            ssh: self
-                .settings
-                .ssh_port
-                .map(|port| SocketAddr::new(self.api.ip(), port)),
+            ssh: self.settings.ssh_port.map(|port| SocketAddr::new(self.api.ip(), port)),
             version: version::VERSION,
             manual: self.settings.manual,
             ..pacemaker::Config::standalone(self.data.role("pacemaker"), self.api)
@@ -203,12 +178,7 @@ impl Start<'_> {
     }
 
     async fn heart(&mut self, node: NodeId) -> Result<(), Error> {
-        let mut config = heart::Config::new(
-            node,
-            self.data.role("heart"),
-            self.program.clone(),
-            self.client.clone(),
-        );
+        let mut config = heart::Config::new(node, self.data.role("heart"), self.program.clone(), self.client.clone());
         config.ports = self.settings.instance_ports.0.clone();
         config.node_tags.clone_from(&self.settings.tags);
         config.sandboxes = self.settings.sandboxes.clone();
@@ -256,27 +226,20 @@ impl Start<'_> {
         let (client, mut description) = (self.client.clone(), self.description());
         let settings = self.settings.sandboxes.clone();
         let registering = async move {
-            let (mut interval, mut is_current) =
-                (host::ticker(REGISTER_LATER_INTERVAL), registered.is_some());
+            let (mut interval, mut is_current) = (host::ticker(REGISTER_LATER_INTERVAL), registered.is_some());
             loop {
                 if is_current {
                     description.runtimes =
-                        crate::programs::next_change(&description.runtimes, || offered(&settings))
-                            .await;
+                        crate::programs::next_change(&description.runtimes, || offered(&settings)).await;
                 }
                 interval.tick().await;
                 is_current = client.register_node(&description).await.is_ok();
             }
         };
-        let task = self
-            .starter
-            .shutdown
-            .clone()
-            .run_until_cancelled_owned(registering);
-        self.starter.roles.watch(
-            "registration",
-            host::spawn(async { task.await.map_or(Ok(()), Err::<(), Infallible>) }),
-        );
+        let task = self.starter.shutdown.clone().run_until_cancelled_owned(registering);
+        self.starter
+            .roles
+            .watch("registration", host::spawn(async { task.await.map_or(Ok(()), Err::<(), Infallible>) }));
     }
 
     async fn register(&self) -> Result<NodeId, pacemaker_client::Error> {
@@ -296,30 +259,22 @@ impl Start<'_> {
 }
 
 fn client(api: SocketAddr, token: &str) -> Result<Client, Error> {
-    Client::new(&[format!("http://{api}")], token)
-        .map_err(|error| api_error(api, "reach the API", error))
+    Client::new(&[format!("http://{api}")], token).map_err(|error| api_error(api, "reach the API", error))
 }
 
 fn api_error(api: SocketAddr, action: &str, error: pacemaker_client::Error) -> Error {
-    let reason = Reason::Api {
-        url: format!("http://{api}"),
-        source: Box::new(error),
-    };
+    let reason = Reason::Api { url: format!("http://{api}"), source: Box::new(error) };
     Error::new(action, reason)
 }
 
 fn is_storage_full(error: &pacemaker_client::Error) -> bool {
-    error
-        .problem()
-        .is_some_and(|problem| problem.code == STORAGE_FULL)
+    error.problem().is_some_and(|problem| problem.code == STORAGE_FULL)
 }
 
 /// The runtimes of this machine. On a developer's own machine, its tools are preferred while they are supported.
 fn offered(settings: &heart::config::SandboxSettings) -> BTreeMap<PluginName, Vec<String>> {
     let mut runtimes = heart::runtimes::offered(settings);
-    let abilities = runtimes
-        .iter_mut()
-        .filter(|(plugin, _)| plugin.as_str() == IMAGE);
+    let abilities = runtimes.iter_mut().filter(|(plugin, _)| plugin.as_str() == IMAGE);
     abilities.for_each(|(_, versions)| versions.push(Capability::OwnTools.version().to_owned()));
     runtimes
 }

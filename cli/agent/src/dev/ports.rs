@@ -8,11 +8,7 @@ use host::port::Reservation;
 use crate::error::{Error, Reason};
 
 /// Binds a port on the loopback interface; 0 picks a free one.
-pub(crate) fn bind(
-    port: u16,
-    what: &str,
-    settings: &'static [&'static str],
-) -> Result<TcpListener, Error> {
+pub(crate) fn bind(port: u16, what: &str, settings: &'static [&'static str]) -> Result<TcpListener, Error> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let bound = TcpListener::bind(address).and_then(|listener| {
         listener.set_nonblocking(true)?;
@@ -27,17 +23,9 @@ pub(crate) fn reserve(port: u16, settings: &'static [&'static str]) -> Result<Re
     Reservation::new(address).map_err(|error| failure(error, address, "router", settings))
 }
 
-fn failure(
-    error: io::Error,
-    address: SocketAddr,
-    what: &str,
-    settings: &'static [&'static str],
-) -> Error {
+fn failure(error: io::Error, address: SocketAddr, what: &str, settings: &'static [&'static str]) -> Error {
     let reason = if error.kind() == io::ErrorKind::AddrInUse {
-        Reason::PortInUse {
-            port: address.port(),
-            settings,
-        }
+        Reason::PortInUse { port: address.port(), settings }
     } else {
         Reason::System(error)
     };

@@ -39,23 +39,16 @@ pub(crate) async fn open(
     roles: &mut Roles,
 ) -> Result<ApiProxy, Error> {
     let action = "start the API proxy";
-    let relay = Relay::new(pacemakers.clone(), tls)
-        .map_err(|error| Error::new(action, Reason::Start(Box::new(error))))?;
+    let relay =
+        Relay::new(pacemakers.clone(), tls).map_err(|error| Error::new(action, Reason::Start(Box::new(error))))?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
     let listener = listener.map_err(|error| Error::new(action, error))?;
     let address = listener.local_addr();
     let address = address.map_err(|error| Error::new(action, error))?;
     let secret = random_text()?;
     let shutdown = roles.shutdown();
-    let forwarder = Forwarder {
-        relay,
-        secret: secret.clone(),
-        trusted: trusted.to_vec(),
-    };
-    roles.watch(
-        "API proxy",
-        host::spawn(serve(forwarder, listener, shutdown)),
-    );
+    let forwarder = Forwarder { relay, secret: secret.clone(), trusted: trusted.to_vec() };
+    roles.watch("API proxy", host::spawn(serve(forwarder, listener, shutdown)));
     let secret = Secret::new(secret);
     Ok(ApiProxy { address, secret })
 }
@@ -97,14 +90,8 @@ fn first_untrusted(list: &str, trusted: &[Network]) -> Option<IpAddr> {
     last
 }
 
-async fn serve(
-    forwarder: Forwarder,
-    listener: TcpListener,
-    shutdown: CancellationToken,
-) -> std::io::Result<()> {
-    let routes = Router::new()
-        .fallback(forward)
-        .with_state(Arc::new(forwarder));
+async fn serve(forwarder: Forwarder, listener: TcpListener, shutdown: CancellationToken) -> std::io::Result<()> {
+    let routes = Router::new().fallback(forward).with_state(Arc::new(forwarder));
     // Does not wait for open requests: following a log would keep it open forever.
     tokio::select! {
         served = axum::serve(listener, routes) => served,
@@ -115,8 +102,7 @@ async fn serve(
 /// Copies the bytes of a WebSocket in both directions.
 async fn join(client_side: OnUpgrade, pacemaker_side: OnUpgrade) {
     let copy = async {
-        let (client, pacemaker) =
-            tokio::try_join!(client_side, pacemaker_side).map_err(std::io::Error::other)?;
+        let (client, pacemaker) = tokio::try_join!(client_side, pacemaker_side).map_err(std::io::Error::other)?;
         tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(pacemaker)).await
     };
     if let Err(error) = copy.await {
@@ -137,10 +123,7 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) 
             answer.map(Body::new)
         }
         Err(error) => {
-            tracing::debug!(
-                error = error_chain(&error),
-                "could not forward an API request: no pacemaker responds"
-            );
+            tracing::debug!(error = error_chain(&error), "could not forward an API request: no pacemaker responds");
             let status = StatusCode::SERVICE_UNAVAILABLE;
             let problem = Problem::new(
                 status.as_u16(),
@@ -148,10 +131,8 @@ async fn forward(State(forwarder): State<Arc<Forwarder>>, mut request: Request) 
                 "No pacemaker answers.",
                 "Applications keep running, but changes are not possible now. Try again soon.",
             );
-            let headers = [
-                (CONTENT_TYPE, HeaderValue::from_static(PROBLEM_CONTENT_TYPE)),
-                (RETRY_AFTER, HeaderValue::from(1)),
-            ];
+            let headers =
+                [(CONTENT_TYPE, HeaderValue::from_static(PROBLEM_CONTENT_TYPE)), (RETRY_AFTER, HeaderValue::from(1))];
             (status, headers, axum::Json(problem)).into_response()
         }
     }

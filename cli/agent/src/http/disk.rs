@@ -34,15 +34,8 @@ struct DiskRoutes {
 
 /// The routes for this data directory.
 pub(super) fn routes(data: PathBuf) -> Router {
-    let state = DiskRoutes {
-        data,
-        write_lock: Arc::default(),
-        measured: Arc::default(),
-    };
-    Router::new()
-        .route(CHECK.path, get(check))
-        .route(MEASURE_NODE.path, get(usage))
-        .with_state(Arc::new(state))
+    let state = DiskRoutes { data, write_lock: Arc::default(), measured: Arc::default() };
+    Router::new().route(CHECK.path, get(check)).route(MEASURE_NODE.path, get(usage)).with_state(Arc::new(state))
 }
 
 async fn check(State(disk): State<Arc<DiskRoutes>>) -> Json<DiskCheck> {
@@ -59,9 +52,7 @@ async fn check(State(disk): State<Arc<DiskRoutes>>) -> Json<DiskCheck> {
         .await
     };
     Json(DiskCheck {
-        is_slow: tokio::time::timeout(SLOW_WRITE.duration(), written)
-            .await
-            .is_err(),
+        is_slow: tokio::time::timeout(SLOW_WRITE.duration(), written).await.is_err(),
         fill: heart::disk_fill(&disk.data),
     })
 }
@@ -76,13 +67,10 @@ async fn usage(State(disk): State<Arc<DiskRoutes>>) -> Result<Json<DiskMeasureme
     let mut last = Arc::clone(&disk.measured).lock_owned().await;
     let task = spawn_blocking(move || {
         let started = Instant::now();
-        let (until, measured) = last
-            .take()
-            .filter(|(until, _)| started < *until)
-            .unwrap_or_else(|| {
-                let measured = measure(&disk.data);
-                (started + started.elapsed() * REUSE_FACTOR, measured)
-            });
+        let (until, measured) = last.take().filter(|(until, _)| started < *until).unwrap_or_else(|| {
+            let measured = measure(&disk.data);
+            (started + started.elapsed() * REUSE_FACTOR, measured)
+        });
         *last = Some((until, measured.clone()));
         measured
     });
@@ -97,35 +85,18 @@ fn measure(data: &Path) -> DiskMeasurement {
     // A node without a pacemaker has no such directory.
     let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
     let shards = entries(data.join("pacemaker/packages"));
-    parts.extend(
-        shards
-            .flat_map(|shard| entries(shard.path()))
-            .filter_map(|file| {
-                let digest = file.file_name().to_str()?.parse().ok()?;
-                let bytes = file.metadata().ok()?.blocks().saturating_mul(BLOCK);
-                Some((DiskPart::Package(digest), bytes))
-            }),
-    );
-    parts.extend(
-        entries(data.join("pacemaker/log-copies")).filter_map(|copies| {
-            let application = copies.file_name().to_str()?.parse().ok()?;
-            let bytes = host::directory_size(&copies.path());
-            Some((
-                DiskPart::OldLogs(common::id::ApplicationId(application)),
-                bytes,
-            ))
-        }),
-    );
-    let (newer_parts, parts) = parts.into_iter().partition(|(part, _)| {
-        matches!(
-            part,
-            DiskPart::Temporary(_) | DiskPart::Written(_) | DiskPart::Retained(_)
-        )
-    });
-    DiskMeasurement {
-        fill: heart::disk_fill(data),
-        total: host::directory_size(data),
-        parts,
-        newer_parts,
-    }
+    parts.extend(shards.flat_map(|shard| entries(shard.path())).filter_map(|file| {
+        let digest = file.file_name().to_str()?.parse().ok()?;
+        let bytes = file.metadata().ok()?.blocks().saturating_mul(BLOCK);
+        Some((DiskPart::Package(digest), bytes))
+    }));
+    parts.extend(entries(data.join("pacemaker/log-copies")).filter_map(|copies| {
+        let application = copies.file_name().to_str()?.parse().ok()?;
+        let bytes = host::directory_size(&copies.path());
+        Some((DiskPart::OldLogs(common::id::ApplicationId(application)), bytes))
+    }));
+    let (newer_parts, parts) = parts
+        .into_iter()
+        .partition(|(part, _)| matches!(part, DiskPart::Temporary(_) | DiskPart::Written(_) | DiskPart::Retained(_)));
+    DiskMeasurement { fill: heart::disk_fill(data), total: host::directory_size(data), parts, newer_parts }
 }

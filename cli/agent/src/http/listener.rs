@@ -75,26 +75,15 @@ struct Service {
 #[derive(Clone, Copy)]
 struct RequestExecutor;
 
-impl<F: Future<Output: Send + 'static> + Send + 'static> hyper::rt::Executor<F>
-    for RequestExecutor
-{
+impl<F: Future<Output: Send + 'static> + Send + 'static> hyper::rt::Executor<F> for RequestExecutor {
     fn execute(&self, request: F) {
         host::spawn(contain(request));
     }
 }
 
 /// Serves until the shutdown, then gives requests in progress a moment to finish.
-pub(crate) async fn serve(
-    listener: TcpListener,
-    tls: Option<Tls>,
-    routes: Router,
-    shutdown: CancellationToken,
-) {
-    let service = Service {
-        routes,
-        shutdown: shutdown.clone(),
-        abort: CancellationToken::new(),
-    };
+pub(crate) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Router, shutdown: CancellationToken) {
+    let service = Service { routes, shutdown: shutdown.clone(), abort: CancellationToken::new() };
     let tasks = TaskTracker::new();
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut source = match tls {
@@ -103,10 +92,7 @@ pub(crate) async fn serve(
     };
     loop {
         let next = async {
-            let permit = Arc::clone(&permits)
-                .acquire_owned()
-                .await
-                .expect("the semaphore is never closed");
+            let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
             (permit, source.accept().await)
         };
         tokio::select! {
@@ -172,11 +158,7 @@ impl Service {
         address: SocketAddr,
         identity: Option<PeerIdentity>,
     ) {
-        let head_limit = if identity.is_some() {
-            NODE_HEAD_LIMIT
-        } else {
-            ANONYMOUS_HEAD_LIMIT
-        };
+        let head_limit = if identity.is_some() { NODE_HEAD_LIMIT } else { ANONYMOUS_HEAD_LIMIT };
         let routes = self.routes;
         let service = hyper::service::service_fn(move |request: Request<Incoming>| {
             let mut request = request.map(Body::new);
@@ -188,10 +170,7 @@ impl Service {
             routes.clone().oneshot(request)
         });
         let mut builder = auto::Builder::new(RequestExecutor);
-        builder
-            .http1()
-            .timer(TokioTimer::new())
-            .header_read_timeout(head_limit);
+        builder.http1().timer(TokioTimer::new()).header_read_timeout(head_limit);
         builder
             .http2()
             .timer(TokioTimer::new())

@@ -11,16 +11,8 @@ pub(super) fn metrics(data: &Path, tls: Option<&Tls>) -> String {
     let mut text = String::new();
     if let Ok(disk) = rustix::fs::statvfs(data) {
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        text += &gauge(
-            "pm_disk_free_bytes",
-            "Free space on the disk of the data directory",
-            bytes(disk.f_bavail),
-        );
-        text += &gauge(
-            "pm_disk_size_bytes",
-            "Size of the disk of the data directory",
-            bytes(disk.f_blocks),
-        );
+        text += &gauge("pm_disk_free_bytes", "Free space on the disk of the data directory", bytes(disk.f_bavail));
+        text += &gauge("pm_disk_size_bytes", "Size of the disk of the data directory", bytes(disk.f_blocks));
     }
     if let Some(tls) = tls {
         text += &gauge(
@@ -34,13 +26,9 @@ pub(super) fn metrics(data: &Path, tls: Option<&Tls>) -> String {
 
 /// Which of the node's roles are running.
 pub(super) fn roles<'a>(roles: impl Iterator<Item = (&'a str, bool)>) -> String {
-    let mut text =
-        "# HELP pm_role_running 1 while the role runs.\n# TYPE pm_role_running gauge\n".to_owned();
+    let mut text = "# HELP pm_role_running 1 while the role runs.\n# TYPE pm_role_running gauge\n".to_owned();
     for (role, is_running) in roles {
-        text += &format!(
-            "pm_role_running{{role=\"{role}\"}} {}\n",
-            u8::from(is_running)
-        );
+        text += &format!("pm_role_running{{role=\"{role}\"}} {}\n", u8::from(is_running));
     }
     text
 }
@@ -70,10 +58,7 @@ mod tests {
             let line = text.lines().find_map(|line| line.strip_prefix(name));
             line.unwrap().trim().parse().unwrap()
         };
-        assert!(
-            of("pm_disk_free_bytes ") <= of("pm_disk_size_bytes "),
-            "{text}"
-        );
+        assert!(of("pm_disk_free_bytes ") <= of("pm_disk_size_bytes "), "{text}");
         assert!(!text.contains("certificate"), "{text}");
         assert_eq!(metrics(Path::new("/nowhere/at/all"), None), "");
     }

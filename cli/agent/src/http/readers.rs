@@ -50,11 +50,7 @@ pub(super) struct Readers {
 
 impl Readers {
     pub(super) fn new(pacemakers: Client, tls: Option<Tls>) -> Self {
-        Self {
-            pacemakers,
-            tls,
-            last_accepted: Arc::default(),
-        }
+        Self { pacemakers, tls, last_accepted: Arc::default() }
     }
 
     /// Decides whether the sender of these headers may see names, which needs a token for the whole cluster.
@@ -79,11 +75,7 @@ impl Readers {
             }
             Err(_) => tracing::debug!("could not check a token: no pacemaker responded in time"),
         }
-        if last_accepted.as_ref() == Some(&digest) {
-            MetricsAccess::Named
-        } else {
-            MetricsAccess::Totals
-        }
+        if last_accepted.as_ref() == Some(&digest) { MetricsAccess::Named } else { MetricsAccess::Totals }
     }
 
     /// Requests something that requires access to the whole cluster.
@@ -141,10 +133,7 @@ mod tests {
         };
 
         assert_eq!(access_for("Bearer right").await, MetricsAccess::Named);
-        assert_eq!(
-            access_for("Bearer wrong").await,
-            MetricsAccess::TokenRefused
-        );
+        assert_eq!(access_for("Bearer wrong").await, MetricsAccess::TokenRefused);
         // Scrapers may send credentials that are not a token.
         assert_eq!(access_for("Basic cmlnaHQ6").await, MetricsAccess::Totals);
         pacemaker.shutdown().await;

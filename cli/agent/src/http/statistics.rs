@@ -24,19 +24,11 @@ struct StatisticsRoute {
 
 /// The route.
 pub(super) fn routes(statistics: Statistics) -> Router {
-    let route = StatisticsRoute {
-        statistics,
-        permits: Semaphore::new(ANSWERS_MAX),
-    };
-    Router::new()
-        .route(QUERY_NODE.path, get(handle_query))
-        .with_state(Arc::new(route))
+    let route = StatisticsRoute { statistics, permits: Semaphore::new(ANSWERS_MAX) };
+    Router::new().route(QUERY_NODE.path, get(handle_query)).with_state(Arc::new(route))
 }
 
-async fn handle_query(
-    State(route): State<Arc<StatisticsRoute>>,
-    Query(query): Query<Question>,
-) -> Response {
+async fn handle_query(State(route): State<Arc<StatisticsRoute>>, Query(query): Query<Question>) -> Response {
     let _permit = route.permits.acquire().await;
     let statistics = route.statistics.clone();
     let reading = move || statistics.answer(&query, now()).to_bytes();

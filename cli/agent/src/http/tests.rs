@@ -5,10 +5,7 @@ use std::path::Path;
 use super::*;
 
 async fn send(port: &Port, path: &str) -> Response {
-    let request = Request::builder()
-        .uri(path)
-        .body(axum::body::Body::empty())
-        .unwrap();
+    let request = Request::builder().uri(path).body(axum::body::Body::empty()).unwrap();
     port.dispatch(request).await
 }
 
@@ -37,14 +34,8 @@ async fn a_request_waits_for_the_role_that_answers_it() {
 
     port.remove("heart");
     let text = scrape(&port).await;
-    assert!(
-        text.contains("pm_role_running{role=\"heart\"} 0\n"),
-        "{text}"
-    );
-    assert!(
-        text.contains("pm_role_running{role=\"router\"} 1\n"),
-        "{text}"
-    );
+    assert!(text.contains("pm_role_running{role=\"heart\"} 0\n"), "{text}");
+    assert!(text.contains("pm_role_running{role=\"router\"} 1\n"), "{text}");
     assert_eq!(port.health().status(), 503);
     assert_eq!(send(&port, "/one").await.status(), 503);
 }
@@ -92,9 +83,7 @@ async fn endless_request_does_not_block_shutdown() {
     };
     let serving = tokio::spawn(port.serve(listener, machine, shutdown.clone()));
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
-    tokio::io::AsyncWriteExt::write_all(&mut stream, b"GET /log HTTP/1.1\r\nHost: a\r\n\r\n")
-        .await
-        .unwrap();
+    tokio::io::AsyncWriteExt::write_all(&mut stream, b"GET /log HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
     arrivals.recv().await.unwrap();
 
     shutdown.cancel();

@@ -26,9 +26,7 @@ impl FromStr for UserRange {
             (first >= MIN && first < last && last < u32::MAX).then_some(first..=last)
         });
         users.map(Self).ok_or_else(|| {
-            format!(
-                "`{text}` is not a range of user IDs of {MIN} or more, such as 1900000000-1999999999"
-            )
+            format!("`{text}` is not a range of user IDs of {MIN} or more, such as 1900000000-1999999999")
         })
     }
 }
@@ -55,35 +53,18 @@ impl FromStr for DefaultLimit {
             let value = value.trim();
             let memory = || quantity::memory_bytes(value).filter(|_| quantity::is_memory(value));
             Some(match name.trim() {
-                "memory" => Limits {
-                    memory: Some(memory()?),
-                    ..none
-                },
-                "disk" => Limits {
-                    disk: Some(memory()?),
-                    ..none
-                },
-                "cpu" if quantity::is_cpu(value) => Limits {
-                    cpu_milli: quantity::cpu_milli(value),
-                    ..none
-                },
-                "pids" => Limits {
-                    pids: Some(
-                        value
-                            .parse()
-                            .ok()
-                            .filter(|count| (1..=PIDS_MAX).contains(count))?,
-                    ),
-                    ..none
-                },
+                "memory" => Limits { memory: Some(memory()?), ..none },
+                "disk" => Limits { disk: Some(memory()?), ..none },
+                "cpu" if quantity::is_cpu(value) => Limits { cpu_milli: quantity::cpu_milli(value), ..none },
+                "pids" => {
+                    Limits { pids: Some(value.parse().ok().filter(|count| (1..=PIDS_MAX).contains(count))?), ..none }
+                }
                 _ => return None,
             })
         });
-        limits
-            .map(|limits| Self(limits, text.to_owned()))
-            .ok_or_else(|| {
-                format!("`{text}` is not a limit, such as memory=512M (from 1M to 16T), cpu=1.5, pids=256 or disk=2G")
-            })
+        limits.map(|limits| Self(limits, text.to_owned())).ok_or_else(|| {
+            format!("`{text}` is not a limit, such as memory=512M (from 1M to 16T), cpu=1.5, pids=256 or disk=2G")
+        })
     }
 }
 
@@ -111,9 +92,7 @@ impl FromStr for HostDirectory {
         };
         let path = PathBuf::from(path);
         if !path.is_absolute() || path.components().count() < 2 {
-            return Err(format!(
-                "`{text}` is not an absolute path, such as /srv/uploads or /srv/fonts:ro"
-            ));
+            return Err(format!("`{text}` is not an absolute path, such as /srv/uploads or /srv/fonts:ro"));
         }
         Ok(Self(heart::config::HostDirectory { path, is_writable }))
     }
@@ -140,10 +119,7 @@ mod tests {
         for text in ["/srv/uploads", "/srv/fonts:ro"] {
             assert_eq!(String::from(text.parse::<HostDirectory>().unwrap()), text);
         }
-        assert_eq!(
-            "1000-2000".parse::<UserRange>().unwrap().to_string(),
-            "1000-2000"
-        );
+        assert_eq!("1000-2000".parse::<UserRange>().unwrap().to_string(), "1000-2000");
     }
 
     #[test]

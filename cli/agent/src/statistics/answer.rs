@@ -30,11 +30,7 @@ impl Statistics {
             (first, seconds, kept.minute.clone())
         });
 
-        let mut steps = Steps {
-            query,
-            window,
-            steps: BTreeMap::new(),
-        };
+        let mut steps = Steps { query, window, steps: BTreeMap::new() };
         if window.from < first {
             let minutes = Minutes::new(&self.data.join(DIRECTORY));
             minutes.read(window.from, first, |start, minute| steps.add(start, minute));
@@ -48,10 +44,7 @@ impl Statistics {
         for (second, bytes) in seconds {
             steps.add(second, &bytes);
         }
-        Record {
-            steps: steps.steps,
-            ..machine::sizes(&self.data)
-        }
+        Record { steps: steps.steps, ..machine::sizes(&self.data) }
     }
 }
 

@@ -27,10 +27,7 @@ struct Processors {
 
 impl Machine {
     pub(super) fn new(data: &Path) -> Self {
-        Self {
-            data: data.to_owned(),
-            before: None,
-        }
+        Self { data: data.to_owned(), before: None }
     }
 
     /// The use in the time that has `elapsed`; `None` for the first call.
@@ -69,14 +66,9 @@ impl Processors {
         let mut lines = stat.lines().take_while(|line| line.starts_with("cpu"));
         let sums = lines.next().unwrap_or_default().split_ascii_whitespace();
         let times = sums.skip(1).take(7).map(|time| time.parse::<u64>());
-        let busy = times
-            .enumerate()
-            .filter(|(index, _)| ![3, 4].contains(index));
+        let busy = times.enumerate().filter(|(index, _)| ![3, 4].contains(index));
         let ticks: u64 = busy.filter_map(|(_, time)| time.ok()).sum();
-        Self {
-            busy_ms: ticks.saturating_mul(TICK_MS),
-            count: u64::try_from(lines.count()).unwrap_or(0),
-        }
+        Self { busy_ms: ticks.saturating_mul(TICK_MS), count: u64::try_from(lines.count()).unwrap_or(0) }
     }
 }
 
@@ -88,10 +80,7 @@ mod tests {
     fn idle_and_iowait_time_do_not_count_as_busy() {
         let stat = "cpu  10 1 5 1000 500 2 3 70 4 0\ncpu0 1 2 3\ncpu1 1 2 3\nintr 5\n";
 
-        let expected = Processors {
-            busy_ms: 210,
-            count: 2,
-        };
+        let expected = Processors { busy_ms: 210, count: 2 };
         assert_eq!(Processors::read(stat), expected);
         assert_eq!(Processors::read("").count, 0);
     }

@@ -152,11 +152,7 @@ fn empty_if_missing(error: io::Error) -> io::Result<Vec<u8>> {
 
 /// The end of a file's last complete record; 0 if the file must be rewritten.
 fn valid_length(file: &[u8]) -> u64 {
-    let start = if file.starts_with(&MAGIC) {
-        MAGIC.len()
-    } else {
-        0
-    };
+    let start = if file.starts_with(&MAGIC) { MAGIC.len() } else { 0 };
     let end = records(file).last().map_or(start, |(end, _)| end);
     u64::try_from(end).unwrap_or(0)
 }
@@ -192,12 +188,7 @@ mod tests {
 
     fn minute(memory: u64) -> Moment {
         let mut minute = Moment::default();
-        let subject = Subject {
-            application: ApplicationId(1),
-            instance_type: None,
-            version: None,
-            instance: None,
-        };
+        let subject = Subject { application: ApplicationId(1), instance_type: None, version: None, instance: None };
         let amount = PeriodMetrics {
             memory: memory << 12,
             // The last byte, which may become zero in a power cut.

@@ -23,11 +23,7 @@ fn collector(data: &Path) -> StatisticsCollector {
     let statistics = Statistics::new(data);
     let counters: Counters = Box::new(|_, sample| {
         for instance in [1, 2] {
-            let amount = PeriodMetrics {
-                latency: Latency::new(vec![1]),
-                memory: 1 << 20,
-                ..PeriodMetrics::default()
-            };
+            let amount = PeriodMetrics { latency: Latency::new(vec![1]), memory: 1 << 20, ..PeriodMetrics::default() };
             sample.add(subject(instance), amount);
         }
     });
@@ -42,21 +38,10 @@ fn run(collector: &mut StatisticsCollector, from: u64, seconds: u64) {
 }
 
 fn run_query(collector: &StatisticsCollector, last: u64, step: u64, now: u64) -> Record {
-    let query = StatisticsQuery {
-        last: Some(last),
-        step: Some(step),
-        ..StatisticsQuery::default()
-    };
+    let query = StatisticsQuery { last: Some(last), step: Some(step), ..StatisticsQuery::default() };
     let now = Timestamp(now * 1000 + 500);
     let Window { from, step, count } = Window::of(&query, now);
-    let request = Question {
-        from,
-        step,
-        count,
-        by: Some(SeriesGrouping::Application),
-        application: None,
-        now,
-    };
+    let request = Question { from, step, count, by: Some(SeriesGrouping::Application), application: None, now };
     collector.statistics.answer(&request, now)
 }
 
@@ -64,9 +49,7 @@ fn run_query(collector: &StatisticsCollector, last: u64, step: u64, now: u64) ->
 fn amounts(record: &Record) -> Vec<(u64, u64)> {
     let samples = record.steps.values();
     let amounts = samples.flat_map(|sample| sample.amounts.values());
-    amounts
-        .map(|amount| (amount.latency.requests(), amount.memory))
-        .collect()
+    amounts.map(|amount| (amount.latency.requests(), amount.memory)).collect()
 }
 
 #[test]
@@ -98,10 +81,7 @@ fn per_minute_totals_survive_a_restart() {
     let all = run_query(&after, 300, 300, START + 161);
     assert_eq!(amounts(&all), [(2 * 155, 2 << 20)]);
     // The seconds before the restart are lost.
-    assert_eq!(
-        amounts(&run_query(&after, 30, 10, START + 161)),
-        [(10, 2 << 20)]
-    );
+    assert_eq!(amounts(&run_query(&after, 30, 10, START + 161)), [(10, 2 << 20)]);
 }
 
 #[test]

@@ -53,10 +53,7 @@ pub(super) const EVERYDAY: [(&str, &str); 8] = [
 
 /// The other sections.
 const SECTIONS: [(&str, &str); 5] = [
-    (
-        "Applications",
-        "install init set release scale stop start cron repository app",
-    ),
+    ("Applications", "install init set release scale stop start cron repository app"),
     ("Data and traffic", "service keep protect domain route"),
     ("Monitoring", "why top job notify console"),
     ("Accounts", "login user workspace"),
@@ -65,10 +62,7 @@ const SECTIONS: [(&str, &str); 5] = [
 
 /// Verbs that the help shows below another one. They also work without it, as they were released.
 pub const GROUPS: [(&str, &str); 7] = [
-    (
-        "app",
-        "new validate exec publish export apply log-drain delete undelete",
-    ),
+    ("app", "new validate exec publish export apply log-drain delete undelete"),
     ("service", "offer"),
     ("domain", "cert"),
     ("route", "access maintenance error-page"),
@@ -77,14 +71,12 @@ pub const GROUPS: [(&str, &str); 7] = [
     ("cluster", "what-if runtime"),
 ];
 
-const ABOUT_APP: &str =
-    "Delete, publish, export or validate an application; templates, `exec`, log drains";
+const ABOUT_APP: &str = "Delete, publish, export or validate an application; templates, `exec`, log drains";
 
 /// Arranges the flat list of verbs.
 pub(super) fn arrange(flat: Command) -> Command {
     let app = Command::new("app").about(ABOUT_APP);
-    let mut root = explain_application(flat)
-        .subcommand(app.subcommand_required(true).arg_required_else_help(true));
+    let mut root = explain_application(flat).subcommand(app.subcommand_required(true).arg_required_else_help(true));
     for (group, members) in GROUPS {
         for name in members.split(' ') {
             let member = root.find_subcommand(name).cloned();
@@ -96,12 +88,13 @@ pub(super) fn arrange(flat: Command) -> Command {
     for (name, examples) in EVERYDAY {
         root = root.mut_subcommand(name, |verb| {
             let details = verb.get_after_long_help().cloned().unwrap_or_default();
-            verb.after_help(format!("Examples:{examples}"))
-                .after_long_help(format!("Examples:{examples}\n\n{details}"))
+            verb.after_help(format!("Examples:{examples}")).after_long_help(format!("Examples:{examples}\n\n{details}"))
         });
     }
     let verbs = list(&root);
-    root.help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n{verbs}\nGlobal options:\n{{options}}{{after-help}}"))
+    root.help_template(format!(
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n{verbs}\nGlobal options:\n{{options}}{{after-help}}"
+    ))
 }
 
 /// Each heading with its verbs.
@@ -127,9 +120,7 @@ fn list(root: &Command) -> String {
 /// True for an argument that the project's directory can supply.
 pub(super) fn is_application(argument: &Arg) -> bool {
     let names = argument.get_value_names().unwrap_or_default();
-    argument.is_positional()
-        && argument.is_required_set()
-        && names.iter().any(|name| name.starts_with("APP"))
+    argument.is_positional() && argument.is_required_set() && names.iter().any(|name| name.starts_with("APP"))
 }
 
 fn explain_application(command: Command) -> Command {
@@ -139,14 +130,10 @@ fn explain_application(command: Command) -> Command {
         }
         _ => argument,
     };
-    command
-        .mut_args(explain)
-        .mut_subcommands(explain_application)
+    command.mut_args(explain).mut_subcommands(explain_application)
 }
 
 /// True if the help shows this verb below that group.
 pub(super) fn is_grouped(group: &str, verb: &str) -> bool {
-    GROUPS
-        .iter()
-        .any(|(name, members)| *name == group && members.split(' ').any(|one| one == verb))
+    GROUPS.iter().any(|(name, members)| *name == group && members.split(' ').any(|one| one == verb))
 }

@@ -29,10 +29,7 @@ pub(crate) struct IncompleteLine {
 impl IncompleteLine {
     /// None if an application would not make the line valid.
     pub(crate) fn new(words: &[OsString]) -> Option<Self> {
-        let words: Vec<&str> = words
-            .iter()
-            .map(|word| word.to_str())
-            .collect::<Option<_>>()?;
+        let words: Vec<&str> = words.iter().map(|word| word.to_str()).collect::<Option<_>>()?;
         let literal = words.iter().map(ToString::to_string).collect();
         let mut root = Arguments::definition();
         root.build();
@@ -56,12 +53,7 @@ impl IncompleteLine {
                 last = Some(index);
             }
         }
-        help::is_application(verb.get_positionals().next()?).then_some(Self {
-            words,
-            gap,
-            first,
-            last,
-        })
+        help::is_application(verb.get_positionals().next()?).then_some(Self { words, gap, first, last })
     }
 
     fn words_with<'a>(&'a self, application: &'a str) -> Vec<&'a str> {
@@ -91,18 +83,13 @@ impl IncompleteLine {
     pub(super) fn is_safe(&self) -> bool {
         let own = self.words.split(|word| word == "--").next();
         let has = |flag: &str| own.is_some_and(|own| own.iter().any(|word| word == flag));
-        let is_silent = self
-            .with("any")
-            .is_some_and(|line| line.global.format == Format::Json);
+        let is_silent = self.with("any").is_some_and(|line| line.global.format == Format::Json);
         !(has("-a") || has("-w") || is_silent && has("--yes"))
     }
 
     /// The error if the line could not be completed. The parser takes `A=1` for a misspelled name.
     pub(crate) fn explain(&self, error: clap::Error) -> clap::Error {
-        if self
-            .first
-            .is_some_and(|first| !self.words[first].contains('='))
-        {
+        if self.first.is_some_and(|first| !self.words[first].contains('=')) {
             return error;
         }
         let verb = self.words[1..self.gap].join(" ");
@@ -120,9 +107,7 @@ impl IncompleteLine {
         let (shown, rest) = words[1..].split_at(self.first? + 1);
         let shown: Vec<String> = shown.iter().map(|word| typed(word)).collect();
         let (shown, rest) = (shown.join(" "), if rest.is_empty() { "" } else { " …" });
-        Some(format!(
-            "to use this project's application, name it first: `pm {shown}{rest}`"
-        ))
+        Some(format!("to use this project's application, name it first: `pm {shown}{rest}`"))
     }
 
     fn application(&self) -> CommandResult<Option<String>> {
@@ -131,25 +116,16 @@ impl IncompleteLine {
         };
         let listed = wait(async {
             let connection = Connection::to_workspace(&arguments.global).await?;
-            let all = connection
-                .client
-                .applications(Some(&connection.workspace), None);
-            all.await
-                .map_err(connection.failed("list the applications"))
+            let all = connection.client.applications(Some(&connection.workspace), None);
+            all.await.map_err(connection.failed("list the applications"))
         });
-        let Some(name) = current::application(&directory, listed.as_deref().unwrap_or_default())?
-        else {
+        let Some(name) = current::application(&directory, listed.as_deref().unwrap_or_default())? else {
             return Ok(None);
         };
         // In `pm env unset blog`, the variable is missing, not the application.
         // In `pm env set A=1 blog`, it comes last.
-        let candidate = self
-            .first
-            .filter(|first| !self.words[*first].contains('='))
-            .or(self.last);
-        let is_named = |name: &str| {
-            candidate.is_some_and(|index| self.words[index].eq_ignore_ascii_case(name))
-        };
+        let candidate = self.first.filter(|first| !self.words[*first].contains('=')).or(self.last);
+        let is_named = |name: &str| candidate.is_some_and(|index| self.words[index].eq_ignore_ascii_case(name));
         let has_application = listed?.iter().any(|view| is_named(&view.name)) || is_named(&name);
         Ok((!has_application).then_some(name))
     }
@@ -158,13 +134,8 @@ impl IncompleteLine {
 /// True if `word` is a flag of this verb whose value is the next word.
 fn takes_value(verb: &Command, word: &str) -> bool {
     let flags = verb.get_arguments();
-    flags
-        .filter(|flag| flag.get_action().takes_values())
-        .any(|flag| {
-            flag.get_long()
-                .is_some_and(|long| word == format!("--{long}"))
-                || flag
-                    .get_short()
-                    .is_some_and(|short| word == format!("-{short}"))
-        })
+    flags.filter(|flag| flag.get_action().takes_values()).any(|flag| {
+        flag.get_long().is_some_and(|long| word == format!("--{long}"))
+            || flag.get_short().is_some_and(|short| word == format!("-{short}"))
+    })
 }

@@ -32,18 +32,9 @@ const VERBS: [(&str, &str); 22] = [
 
 /// The beginnings of foreign commands without an equivalent, and what to type instead.
 const ADVICE: [(&str, &str); 4] = [
-    (
-        "backup",
-        "`pm service backup APP SERVICE` backs up a database or files, and `pm cluster backup` the cluster",
-    ),
-    (
-        "restore",
-        "`pm service restore APP SERVICE` restores data, and `pm rollback APP` an earlier release",
-    ),
-    (
-        "ssh",
-        "`pm run APP -- bash` opens a shell, and `pm app exec APP -- bash` opens one in a running instance",
-    ),
+    ("backup", "`pm service backup APP SERVICE` backs up a database or files, and `pm cluster backup` the cluster"),
+    ("restore", "`pm service restore APP SERVICE` restores data, and `pm rollback APP` an earlier release"),
+    ("ssh", "`pm run APP -- bash` opens a shell, and `pm app exec APP -- bash` opens one in a running instance"),
     ("exec -it", "`pm run APP -- bash` opens a shell"),
 ];
 
@@ -63,31 +54,14 @@ pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
     if matches!(typed, ["run" | "exec", ..]) && !typed.contains(&"--") {
         let starts = (3..words.len()).filter(|start| {
             !words[*start].starts_with('-')
-                && !words[*start..]
-                    .iter()
-                    .any(|word| TARGETS.iter().any(|flag| word.starts_with(flag)))
+                && !words[*start..].iter().any(|word| TARGETS.iter().any(|flag| word.starts_with(flag)))
         });
-        return starts
-            .map(|start| owned([&words[..start], &["--"], &words[start..]].concat()))
-            .collect();
+        return starts.map(|start| owned([&words[..start], &["--"], &words[start..]].concat())).collect();
     }
-    let (typed, remote) = typed.split_at(
-        typed
-            .iter()
-            .position(|word| *word == "--")
-            .unwrap_or(typed.len()),
-    );
-    let renamed = VERBS
-        .iter()
-        .find_map(|(theirs, ours)| Some((*ours, after(typed, theirs)?)));
-    let verb: Vec<&str> = renamed
-        .map(|(ours, _)| ours.split(' ').collect())
-        .unwrap_or_default();
-    let mut line = [
-        verb,
-        translate_flags(renamed.map_or(typed, |(_, rest)| rest)),
-    ]
-    .concat();
+    let (typed, remote) = typed.split_at(typed.iter().position(|word| *word == "--").unwrap_or(typed.len()));
+    let renamed = VERBS.iter().find_map(|(theirs, ours)| Some((*ours, after(typed, theirs)?)));
+    let verb: Vec<&str> = renamed.map(|(ours, _)| ours.split(' ').collect()).unwrap_or_default();
+    let mut line = [verb, translate_flags(renamed.map_or(typed, |(_, rest)| rest))].concat();
 
     // `env shop set A=1`
     if let ["env", application, verb, ..] = &mut line[..]
@@ -95,12 +69,7 @@ pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
     {
         std::mem::swap(application, verb);
     }
-    let first = if ["env", "release", "domain", "maintenance"].contains(line.first().unwrap_or(&""))
-    {
-        2
-    } else {
-        1
-    };
+    let first = if ["env", "release", "domain", "maintenance"].contains(line.first().unwrap_or(&"")) { 2 } else { 1 };
     let flag = line.iter().position(|word| ["-a", "--app"].contains(word));
     let application = match flag.filter(|flag| flag + 1 < line.len()) {
         Some(flag) => {
@@ -108,17 +77,12 @@ pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
             Some(flag)
         }
         // `scale web=2 shop`
-        None if line.first() == Some(&"scale") => line
-            .iter()
-            .skip(1)
-            .position(|word| !word.contains('='))
-            .map(|index| index + 1),
+        None if line.first() == Some(&"scale") => {
+            line.iter().skip(1).position(|word| !word.contains('=')).map(|index| index + 1)
+        }
         None => None,
     };
-    if let Some(words) = application
-        .and_then(|index| line.get_mut(first..=index))
-        .filter(|words| !words.is_empty())
-    {
+    if let Some(words) = application.and_then(|index| line.get_mut(first..=index)).filter(|words| !words.is_empty()) {
         words.rotate_right(1);
     }
     vec![owned([vec![*program], line, remote.to_vec()].concat())]
@@ -126,9 +90,7 @@ pub(crate) fn interpretations(words: &[&str]) -> Vec<Vec<String>> {
 
 /// The replacement for a command that `pm` does not have.
 pub(crate) fn advice(words: &[&str]) -> Option<&'static str> {
-    let mut known = ADVICE
-        .iter()
-        .filter(|(theirs, _)| after(words.get(1..).unwrap_or_default(), theirs).is_some());
+    let mut known = ADVICE.iter().filter(|(theirs, _)| after(words.get(1..).unwrap_or_default(), theirs).is_some());
     known.next().map(|(_, advice)| *advice)
 }
 
@@ -136,10 +98,7 @@ pub(crate) fn advice(words: &[&str]) -> Option<&'static str> {
 pub(crate) fn explain_tail(mut error: clap::Error) -> clap::Error {
     if error.get(ContextKind::InvalidArg) == Some(&ContextValue::String("--tail".to_owned())) {
         let tip = "`pm logs APP --follow` follows the logs, and `--lines N` shows the last ones";
-        error.insert(
-            ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![tip.into()]),
-        );
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
 }
@@ -158,9 +117,7 @@ fn translate_flags<'a>(words: &[&'a str]) -> Vec<&'a str> {
         "-w" => vec!["--workspace"],
         "--tail" if next.is_some_and(|next| next.parse::<u32>().is_ok()) => vec!["--lines"],
         "--tail" => vec!["--follow"],
-        word => word
-            .strip_prefix("--tail=")
-            .map_or_else(|| vec![word], |count| vec!["--lines", count]),
+        word => word.strip_prefix("--tail=").map_or_else(|| vec![word], |count| vec!["--lines", count]),
     });
     ours.collect()
 }
@@ -171,9 +128,7 @@ mod tests {
 
     fn parsed(line: &str) -> Result<String, String> {
         let arguments = Arguments::read(format!("pm {line}").split(' ').map(Into::into));
-        arguments
-            .map(|arguments| format!("{arguments:?}"))
-            .map_err(|error| error.to_string())
+        arguments.map(|arguments| format!("{arguments:?}")).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -5,8 +5,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use crate::connection::review::Review;
 
 /// The verbs whose only effect is a change with a comparison.
-const VERBS: &str =
-    "deploy install rollback restart scale keep set stop start promote publish undelete apply";
+const VERBS: &str = "deploy install rollback restart scale keep set stop start promote publish undelete apply";
 
 /// The same below other verbs.
 const SUBVERBS: [(&str, &str); 10] = [
@@ -33,12 +32,7 @@ pub(super) fn add_flags(root: Command) -> Command {
 }
 
 fn add_to_verbs(parent: Command, names: &str) -> Command {
-    let flag = |name: &'static str, help: &'static str| {
-        Arg::new(name)
-            .long(name)
-            .help(help)
-            .action(ArgAction::SetTrue)
-    };
+    let flag = |name: &'static str, help: &'static str| Arg::new(name).long(name).help(help).action(ArgAction::SetTrue);
     parent.mut_subcommands(|verb| {
         if names.split(' ').all(|name| name != verb.get_name()) {
             return verb;

@@ -5,11 +5,9 @@ use super::{Arguments, IncompleteLine, help};
 /// Parses a line as in the directory of the project `here`.
 fn parse(line: &str) -> Option<String> {
     let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
-    let arguments = Arguments::read(words.clone()).ok().or_else(|| {
-        IncompleteLine::new(&words)
-            .filter(IncompleteLine::is_safe)?
-            .with("here")
-    })?;
+    let arguments = Arguments::read(words.clone())
+        .ok()
+        .or_else(|| IncompleteLine::new(&words).filter(IncompleteLine::is_safe)?.with("here"))?;
     Some(format!("{arguments:?}"))
 }
 
@@ -21,15 +19,10 @@ fn definition_is_valid_without_the_parts_of_a_server() {
 #[test]
 fn help_of_everyday_verbs_has_valid_examples_and_global_options_last() {
     for (verb, examples) in help::EVERYDAY {
-        let help = Arguments::read(["pm", verb, "--help"].map(Into::into))
-            .unwrap_err()
-            .to_string();
+        let help = Arguments::read(["pm", verb, "--help"].map(Into::into)).unwrap_err().to_string();
         let (own, global) = help.split_once("Global options:").unwrap();
 
-        assert!(
-            !own.contains("--url") && global.contains(examples),
-            "{help}"
-        );
+        assert!(!own.contains("--url") && global.contains(examples), "{help}");
         for line in examples.lines().skip(1) {
             assert!(parse(line.split('#').next().unwrap()).is_some(), "{line}");
         }
@@ -39,24 +32,12 @@ fn help_of_everyday_verbs_has_valid_examples_and_global_options_last() {
 #[test]
 fn released_spellings_mean_the_same_as_the_new_ones() {
     for (old, new) in [
-        (
-            "pm --workspace a delete shop",
-            "pm --workspace a app delete shop",
-        ),
-        (
-            "pm offer list --format json",
-            "pm service offer list --format json",
-        ),
+        ("pm --workspace a delete shop", "pm --workspace a app delete shop"),
+        ("pm offer list --format json", "pm service offer list --format json"),
         ("pm runtime list", "pm cluster runtime list"),
         ("pm version stop shop v3", "pm release stop shop r3"),
-        (
-            "pm service backup shop --every 48",
-            "pm service backup shop --every 2d",
-        ),
-        (
-            "pm service backup shop --every 0",
-            "pm service backup shop --every off",
-        ),
+        ("pm service backup shop --every 48", "pm service backup shop --every 2d"),
+        ("pm service backup shop --every 0", "pm service backup shop --every off"),
     ] {
         assert_eq!(parse(old).unwrap(), parse(new).unwrap(), "{old}");
     }
@@ -67,10 +48,7 @@ fn released_spellings_mean_the_same_as_the_new_ones() {
 fn application_is_inserted_after_the_verb() {
     for (short, full) in [
         ("pm logs --tail", "pm logs here --follow"),
-        (
-            "pm --workspace logs env set A=1",
-            "pm --workspace logs env set here A=1",
-        ),
+        ("pm --workspace logs env set A=1", "pm --workspace logs env set here A=1"),
         ("pm config:set A=1", "pm env set here A=1"),
         ("pm run -- ls -l", "pm run here -- ls -l"),
         ("pm run bash", "pm run here -- bash"),

@@ -10,13 +10,7 @@ use clap::{Arg, Command, Error};
 pub(super) fn without_empty(command: Command) -> Command {
     let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|value| value.is_empty());
     command
-        .mut_args(|flag| {
-            if flag.get_env().is_some_and(is_empty) {
-                flag.env(None::<&'static str>)
-            } else {
-                flag
-            }
-        })
+        .mut_args(|flag| if flag.get_env().is_some_and(is_empty) { flag.env(None::<&'static str>) } else { flag })
         .mut_subcommands(without_empty)
 }
 
@@ -32,10 +26,7 @@ pub(super) fn name_source(mut error: Error, command: &Command, words: &[OsString
         .and_then(|flag| flag.get_env()?.to_str().map(str::to_owned));
     if let Some(variable) = source {
         let tip = format!("the value comes from the variable {variable}");
-        error.insert(
-            ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![tip.into()]),
-        );
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
 }

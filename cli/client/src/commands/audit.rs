@@ -28,14 +28,8 @@ const PAGE: u64 = 500;
 
 /// Lists the changes that people and programs have made.
 pub(crate) async fn run(connection: &Connection, arguments: &AuditArguments) -> CommandResult {
-    let application = connection
-        .application_id(arguments.application.as_ref())
-        .await?;
-    let mut filter = ChangeFilter {
-        application,
-        limit: Some(u64::from(arguments.limit)),
-        before: None,
-    };
+    let application = connection.application_id(arguments.application.as_ref()).await?;
+    let mut filter = ChangeFilter { application, limit: Some(u64::from(arguments.limit)), before: None };
     let mut changes: Vec<ChangeView> = Vec::new();
     if let Some(time) = arguments.since {
         filter.limit = Some(PAGE);
@@ -59,10 +53,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &AuditArguments) -> 
     })
 }
 
-async fn fetch_changes(
-    connection: &Connection,
-    filter: &ChangeFilter,
-) -> CommandResult<Vec<ChangeView>> {
+async fn fetch_changes(connection: &Connection, filter: &ChangeFilter) -> CommandResult<Vec<ChangeView>> {
     let response = connection.client.get(&LIST, (), filter).await;
     response.map_err(connection.failed(LIST.action))
 }
@@ -74,11 +65,5 @@ fn row(change: &ChangeView) -> Vec<String> {
         (Some(workspace), None) => workspace.to_string(),
         (None, _) => "-".to_owned(),
     };
-    vec![
-        ago(change.at),
-        change.by.clone(),
-        address.unwrap_or_else(|| "-".to_owned()),
-        scope,
-        change.text.clone(),
-    ]
+    vec![ago(change.at), change.by.clone(), address.unwrap_or_else(|| "-".to_owned()), scope, change.text.clone()]
 }

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 use common::api::certificates::{
-    ADD, AuthorityRequest, AuthorityView, CertificatesView, LIST, NewAuthority, NewCertificate,
-    NewExternalAccount, REMOVE, SET_AUTHORITY,
+    ADD, AuthorityRequest, AuthorityView, CertificatesView, LIST, NewAuthority, NewCertificate, NewExternalAccount,
+    REMOVE, SET_AUTHORITY,
 };
 use common::id::HostPattern;
 use common::secret::Secret;
@@ -104,17 +104,10 @@ pub(crate) async fn run(connection: &Connection, verb: &CertVerb) -> CommandResu
         }
         CertVerb::Remove { hostname } => {
             connection
-                .change(
-                    &REMOVE,
-                    hostname.clone(),
-                    &(),
-                    &format!("remove the certificate of `{hostname}`"),
-                )
+                .change(&REMOVE, hostname.clone(), &(), &format!("remove the certificate of `{hostname}`"))
                 .await?;
             let empty = serde_json::json!({});
-            connection.print(&empty, |_| {
-                format!("Removed the certificate of `{hostname}`.")
-            })
+            connection.print(&empty, |_| format!("Removed the certificate of `{hostname}`."))
         }
     }
 }
@@ -136,10 +129,7 @@ fn root(connection: &Connection, view: &CertificatesView) -> CommandResult {
 async fn set_authority(connection: &Connection, arguments: &AuthorityArguments) -> CommandResult {
     let action = "choose the certificate authority";
     let account = |key_id: &String| -> CommandResult<NewExternalAccount> {
-        Ok(NewExternalAccount {
-            key_id: key_id.clone(),
-            key: Secrets::new(action).ask(&format!("Key of {key_id}"))?,
-        })
+        Ok(NewExternalAccount { key_id: key_id.clone(), key: Secrets::new(action).ask(&format!("Key of {key_id}"))? })
     };
     let acme = |directory: &str| -> CommandResult<NewAuthority> {
         Ok(NewAuthority::Acme {
@@ -162,9 +152,7 @@ async fn set_authority(connection: &Connection, arguments: &AuthorityArguments) 
         }
     };
     let message = match &authority {
-        None => {
-            "Certificates are no longer issued automatically. Existing ones work until they expire."
-        }
+        None => "Certificates are no longer issued automatically. Existing ones work until they expire.",
         Some(NewAuthority::Cluster {}) => {
             "The cluster signs certificates for all hostnames. Browsers must trust the root certificate that `pm domain cert root` prints."
         }
@@ -173,9 +161,7 @@ async fn set_authority(connection: &Connection, arguments: &AuthorityArguments) 
         }
     };
     let request = AuthorityRequest { authority };
-    connection
-        .change(&SET_AUTHORITY, (), &request, action)
-        .await?;
+    connection.change(&SET_AUTHORITY, (), &request, action).await?;
     let empty = serde_json::json!({});
     connection.print(&empty, |_| message.to_owned())
 }
@@ -204,11 +190,7 @@ fn describe(view: &CertificatesView) -> String {
                 true => "automatic",
                 false => "`pm domain cert add`",
             };
-            vec![
-                names(one.names.iter()),
-                in_future(one.until),
-                next.to_owned(),
-            ]
+            vec![names(one.names.iter()), in_future(one.until), next.to_owned()]
         });
         text.push('\n');
         text.push_str(&table(&["HOSTNAMES", "CERTIFICATE", "NEXT"], rows));

@@ -169,11 +169,7 @@ impl JoinCommand {
     /// The command for a token that grants these roles.
     pub fn new(token: String, expires: Timestamp, roles: &[Role]) -> Self {
         let roles: Vec<String> = roles.iter().map(variant_name).collect();
-        Self {
-            join_command: format!("pm agent --roles {} --join {token}", roles.join(",")),
-            token,
-            expires,
-        }
+        Self { join_command: format!("pm agent --roles {} --join {token}", roles.join(",")), token, expires }
     }
 }
 
@@ -205,35 +201,26 @@ pub(crate) async fn run(connection: &Connection, verb: &ClusterVerb) -> CommandR
 async fn token(connection: &Connection, arguments: &TokenArguments) -> CommandResult {
     let JoinTokenCreated { token, expires } = connection
         .client
-        .create_join_token(
-            arguments.roles.iter().copied(),
-            arguments.ttl.0,
-            &idempotency_key()?,
-        )
+        .create_join_token(arguments.roles.iter().copied(), arguments.ttl.0, &idempotency_key()?)
         .await
         .map_err(connection.failed("create a join token"))?;
     let command = JoinCommand::new(token, expires, &arguments.roles);
     connection.print(&command, |command| {
-        connection.inform(&format!(
-            "Run this on the new machine. The token works once, and {}:",
-            in_future(command.expires)
-        ));
+        connection
+            .inform(&format!("Run this on the new machine. The token works once, and {}:", in_future(command.expires)));
         format!("{}\n", command.join_command)
     })
 }
 
 async fn remove(connection: &Connection, node: NodeId) -> CommandResult {
     let action = format!("take pacemaker {node} out of the group");
-    connection
-        .change(&REMOVE_MEMBER, node, &(), &action)
-        .await
-        .map_err(|error| {
-            if error.code == ProblemCode::MemberNotFound {
-                error.next("`pm cluster status` shows the pacemakers of the group")
-            } else {
-                error
-            }
-        })?;
+    connection.change(&REMOVE_MEMBER, node, &(), &action).await.map_err(|error| {
+        if error.code == ProblemCode::MemberNotFound {
+            error.next("`pm cluster status` shows the pacemakers of the group")
+        } else {
+            error
+        }
+    })?;
     connection.print(&serde_json::json!({ "removed": node }), |_| {
             format!(
                 "Node {node} has left the group of pacemakers. Once the machine is drained or down, `pm node remove {node}` removes it from the cluster."

@@ -14,11 +14,7 @@ pub(crate) struct CompletionsArguments {
 }
 
 /// Prints the completion script of a shell.
-pub(crate) fn run(
-    arguments: &CompletionsArguments,
-    mut command: Command,
-    output: Output,
-) -> CommandResult {
+pub(crate) fn run(arguments: &CompletionsArguments, mut command: Command, output: Output) -> CommandResult {
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut command, "pm", &mut script);
     output.bytes(&script)

@@ -21,9 +21,7 @@ pub(crate) async fn run(connection: &Connection) -> CommandResult {
     let mut url = if is_local {
         local(&connection.url)
     } else {
-        let cluster = connection
-            .cluster("ask for the address of the console")
-            .await?;
+        let cluster = connection.cluster("ask for the address of the console").await?;
         format!("https://{HOSTNAME}.{}", cluster.hostname)
     };
     if browser::is_available() && !connection.output.is_json() {

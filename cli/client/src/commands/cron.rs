@@ -71,10 +71,7 @@ async fn suspend(connection: &Connection, target: &CronTarget) -> CommandResult 
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
     let action = format!("suspend cron `{name}` of `{application}`");
-    connection
-        .change(&SUSPEND, view.id, &request, &action)
-        .await
-        .map_err(|error| suggest_list(error, &view))?;
+    connection.change(&SUSPEND, view.id, &request, &action).await.map_err(|error| suggest_list(error, &view))?;
     let result = serde_json::json!({ "cron": name, "suspended": true });
     connection.print(&result, |_| {
         format!(
@@ -88,10 +85,7 @@ async fn resume(connection: &Connection, target: &CronTarget) -> CommandResult {
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
     let action = format!("resume cron `{name}` of `{application}`");
-    connection
-        .change(&RESUME, view.id, &request, &action)
-        .await
-        .map_err(|error| suggest_list(error, &view))?;
+    connection.change(&RESUME, view.id, &request, &action).await.map_err(|error| suggest_list(error, &view))?;
     let result = serde_json::json!({ "cron": name, "suspended": false });
     connection.print(&result, |_| {
         format!(
@@ -120,9 +114,7 @@ async fn log(connection: &Connection, run: RunId) -> CommandResult {
     }
     connection.output.bytes(&log.bytes)?;
     if !log.is_complete {
-        connection.inform(&format!(
-            "run {run} is still in progress, so its log is incomplete"
-        ));
+        connection.inform(&format!("run {run} is still in progress, so its log is incomplete"));
     }
     Ok(())
 }
@@ -144,10 +136,7 @@ async fn read_log(connection: &Connection, run: RunId) -> Result<Log, pacemaker_
         bytes.extend_from_slice(&chunk.bytes);
         after = chunk.next_offset;
         if chunk.is_end || chunk.bytes.is_empty() {
-            return Ok(Log {
-                bytes,
-                is_complete: chunk.is_end,
-            });
+            return Ok(Log { bytes, is_complete: chunk.is_end });
         }
     }
 }
@@ -155,10 +144,7 @@ async fn read_log(connection: &Connection, run: RunId) -> Result<Log, pacemaker_
 /// If there is no such cron, points to the list of crons.
 fn suggest_list(error: CommandError, view: &ApplicationView) -> CommandError {
     if error.next.is_none() && error.code == ProblemCode::CronNotFound {
-        return error.next(format!(
-            "`pm cron list {}` lists its crons",
-            typed_application(view)
-        ));
+        return error.next(format!("`pm cron list {}` lists its crons", typed_application(view)));
     }
     error
 }

@@ -34,42 +34,28 @@ pub(crate) struct ApplyArguments {
 }
 
 /// The definition of an application, or of all in the workspace.
-pub(super) async fn fetch(
-    connection: &Connection,
-    name: Option<&ApplicationName>,
-) -> CommandResult<Document> {
+pub(super) async fn fetch(connection: &Connection, name: Option<&ApplicationName>) -> CommandResult<Document> {
     if connection.application_id(name).await?.is_none() {
         connection.check_workspace().await?;
     }
-    let filter = ApplicationFilter {
-        workspace: Some(connection.workspace.clone()),
-        name: name.map(ToString::to_string),
-    };
-    connection
-        .client
-        .get(&EXPORT, (), &filter)
-        .await
-        .map_err(connection.failed(EXPORT.action))
+    let filter =
+        ApplicationFilter { workspace: Some(connection.workspace.clone()), name: name.map(ToString::to_string) };
+    connection.client.get(&EXPORT, (), &filter).await.map_err(connection.failed(EXPORT.action))
 }
 
 pub(crate) async fn export(connection: &Connection, arguments: &ExportArguments) -> CommandResult {
     let document = fetch(connection, arguments.application.as_ref()).await?;
-    let text = serde_saphyr::to_string(&document)
-        .map_err(|error| CommandError::failed(EXPORT.action, error.to_string()))?;
+    let text =
+        serde_saphyr::to_string(&document).map_err(|error| CommandError::failed(EXPORT.action, error.to_string()))?;
     connection.print(&document, |_| text)
 }
 
 pub(crate) async fn apply(connection: &Connection, arguments: &ApplyArguments) -> CommandResult {
     let action = format!("apply {}", arguments.file.display());
     let text = text_file::read_page(&arguments.file)?;
-    let document = common::manifest::read_document(&text).map_err(|faults| {
-        CommandError::faults(code::FILE, &action, &arguments.file, &text, faults)
-    })?;
-    let request = ApplyRequest {
-        workspace: connection.workspace.clone(),
-        document,
-        prune: arguments.prune,
-    };
+    let document = common::manifest::read_document(&text)
+        .map_err(|faults| CommandError::faults(code::FILE, &action, &arguments.file, &text, faults))?;
+    let request = ApplyRequest { workspace: connection.workspace.clone(), document, prune: arguments.prune };
     let defined = connection.change(&APPLY, (), &request, &action).await?;
     for started in defined.jobs.iter().filter(|_| !arguments.detach) {
         follow(connection, started.job, &action).await?;
@@ -92,27 +78,11 @@ mod tests {
     #[test]
     fn mistakes_in_a_definition_are_named_with_their_place_in_plain_words() {
         for (line, path, message) in [
-            (
-                "variables: {TITLE: }",
-                "variables.TITLE",
-                "expected a text; write \"\" for an empty one",
-            ),
-            (
-                "quantities: {web: two}",
-                "quantities.web",
-                "expected a whole number",
-            ),
+            ("variables: {TITLE: }", "variables.TITLE", "expected a text; write \"\" for an empty one"),
+            ("quantities: {web: two}", "quantities.web", "expected a whole number"),
             ("keep: uploads", "keep", "expected a list"),
-            (
-                "domains: {a.test: {}}",
-                "domains[`a.test`]",
-                "`type` is missing",
-            ),
-            (
-                "varaibles: {}",
-                "varaibles",
-                "`varaibles` is not known here; did you mean `variables`?",
-            ),
+            ("domains: {a.test: {}}", "domains[`a.test`]", "`type` is missing"),
+            ("varaibles: {}", "varaibles", "`varaibles` is not known here; did you mean `variables`?"),
         ] {
             let text = format!("applications:\n  shop:\n    {line}\n");
 
@@ -132,10 +102,7 @@ mod tests {
         let document: Document = read_document(text).unwrap();
 
         let shop = document.applications.values().next().unwrap();
-        assert_eq!(
-            [&shop.variables["N"], &shop.variables["YES"]],
-            ["007", "yes"]
-        );
+        assert_eq!([&shop.variables["N"], &shop.variables["YES"]], ["007", "yes"]);
         let exported = serde_saphyr::to_string(&document).unwrap();
         assert_eq!(read_document(&exported), Ok(document));
     }

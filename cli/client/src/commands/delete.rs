@@ -34,32 +34,18 @@ pub(crate) struct DeleteArguments {
 
 /// Asks for confirmation, deletes the application, and waits for it unless `--detach` is given.
 pub(crate) async fn run(connection: &Connection, arguments: &DeleteArguments) -> CommandResult {
-    let DeleteArguments {
-        application: name,
-        yes,
-        detach,
-        no_backup,
-    } = arguments;
+    let DeleteArguments { application: name, yes, detach, no_backup } = arguments;
     let application = connection.application(name).await?;
     let action = format!("delete `{}`", application.name);
     if !yes {
         confirm(&application, arguments, &action)?;
     }
-    if application.versions.is_empty() && unset_all(connection, name, &application, &action).await?
-    {
+    if application.versions.is_empty() && unset_all(connection, name, &application, &action).await? {
         let output = connection.output;
-        return output.result(&json!({}), |_| {
-            format!("Deleted `{name}` and its settings.")
-        });
+        return output.result(&json!({}), |_| format!("Deleted `{name}` and its settings."));
     }
-    let endpoint = if *no_backup {
-        &DELETE_WITHOUT_BACKUP
-    } else {
-        &DELETE
-    };
-    let started = connection
-        .change(endpoint, application.id, &(), &action)
-        .await?;
+    let endpoint = if *no_backup { &DELETE_WITHOUT_BACKUP } else { &DELETE };
+    let started = connection.change(endpoint, application.id, &(), &action).await?;
     finish(connection, &started, &action, *detach).await?;
     if application.current.is_some() {
         connection.inform(&format!(
@@ -95,29 +81,14 @@ async fn unset_all(
     };
     connection.change(&CHANGE, (), &request, action).await?;
     let remaining = client.applications(Some(&application.workspace), Some(name.as_str()));
-    Ok(remaining
-        .await
-        .map_err(connection.failed(action))?
-        .is_empty())
+    Ok(remaining.await.map_err(connection.failed(action))?.is_empty())
 }
 
 /// The user has to type the name again, because the data is gone after a week.
-fn confirm(
-    application: &ApplicationView,
-    arguments: &DeleteArguments,
-    action: &str,
-) -> CommandResult {
-    let ApplicationView {
-        name,
-        workspace,
-        services,
-        versions,
-        ..
-    } = application;
+fn confirm(application: &ApplicationView, arguments: &DeleteArguments, action: &str) -> CommandResult {
+    let ApplicationView { name, workspace, services, versions, .. } = application;
     // Parameters are in the manifest, so they are not data.
-    let data = services
-        .iter()
-        .filter(|service| service.plugin.as_str() != PARAMETERS);
+    let data = services.iter().filter(|service| service.plugin.as_str() != PARAMETERS);
     let data: Vec<String> = data.map(|service| format!("`{}`", service.name)).collect();
     let data = match data.is_empty() {
         true => String::new(),
@@ -130,33 +101,18 @@ fn confirm(
         "Only its settings and its last backups are kept, for a week"
     };
     let warning = match versions.is_empty() {
-        true => format!(
-            "`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted."
-        ),
-        false => format!(
-            "All releases of `{name}` in workspace `{workspace}` are stopped and removed{data}. {end}."
-        ),
+        true => format!("`{name}` in workspace `{workspace}` was never deployed. Its settings will be deleted."),
+        false => format!("All releases of `{name}` in workspace `{workspace}` are stopped and removed{data}. {end}."),
     };
-    let flag = if arguments.no_backup {
-        " --no-backup"
-    } else {
-        ""
-    };
+    let flag = if arguments.no_backup { " --no-backup" } else { "" };
     let yes_command = command_with_yes(&format!("app delete {name}{flag}"), workspace);
     confirm::ask(&warning, name.as_str(), action, &yes_command)
 }
 
 /// `pm app undelete`.
-pub(crate) async fn undo(
-    connection: &Connection,
-    arguments: &super::restart::RestartArguments,
-) -> CommandResult {
+pub(crate) async fn undo(connection: &Connection, arguments: &super::restart::RestartArguments) -> CommandResult {
     let action = format!("undo the deletion of `{}`", arguments.application);
-    let request = UndeleteRequest {
-        application: arguments.application.clone(),
-    };
-    let started = connection
-        .change(&UNDELETE, connection.workspace.clone(), &request, &action)
-        .await?;
+    let request = UndeleteRequest { application: arguments.application.clone() };
+    let started = connection.change(&UNDELETE, connection.workspace.clone(), &request, &action).await?;
     finish(connection, &started, &action, arguments.detach).await
 }

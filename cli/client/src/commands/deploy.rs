@@ -98,10 +98,7 @@ impl Deployment {
     }
 
     /// Connects and deploys. The manifest is checked first, because that needs no cluster.
-    pub(crate) async fn connect_and_deploy(
-        &self,
-        global: &GlobalArguments,
-    ) -> CommandResult<DeployOutput> {
+    pub(crate) async fn connect_and_deploy(&self, global: &GlobalArguments) -> CommandResult<DeployOutput> {
         let manifest = read_manifest(&self.arguments)?;
         let connection = Connection::to_workspace(global).await?;
         let deployed = self.deploy_unless_skipped(&connection, manifest).await?;
@@ -111,15 +108,10 @@ impl Deployment {
 
     /// Deploys over an existing connection.
     pub async fn deploy(&self, connection: &Connection) -> CommandResult<DeployOutput> {
-        self.deploy_unless_skipped(connection, read_manifest(&self.arguments)?)
-            .await
+        self.deploy_unless_skipped(connection, read_manifest(&self.arguments)?).await
     }
 
-    async fn deploy_unless_skipped(
-        &self,
-        connection: &Connection,
-        manifest: Manifest,
-    ) -> CommandResult<DeployOutput> {
+    async fn deploy_unless_skipped(&self, connection: &Connection, manifest: Manifest) -> CommandResult<DeployOutput> {
         let application = manifest.checked.spec.application.clone();
         if self.skips == Skip::SameCommit
             && let Some(unchanged) = self.find_unchanged(connection, &application).await?
@@ -128,47 +120,24 @@ impl Deployment {
         }
         match Box::pin(self.deploy_planned(connection, manifest)).await {
             // The folder has not changed, or the same commit was deployed while this one waited for its turn.
-            Err(error) if error.code == code::UNCHANGED => self
-                .find_unchanged(connection, &application)
-                .await?
-                .ok_or(error),
+            Err(error) if error.code == code::UNCHANGED => {
+                self.find_unchanged(connection, &application).await?.ok_or(error)
+            }
             deployed => deployed,
         }
     }
 
-    async fn deploy_planned(
-        &self,
-        connection: &Connection,
-        manifest: Manifest,
-    ) -> CommandResult<DeployOutput> {
+    async fn deploy_planned(&self, connection: &Connection, manifest: Manifest) -> CommandResult<DeployOutput> {
         let plan = Plan::make(connection, self, manifest).await?;
-        let package = Package::pack(
-            connection,
-            &self.arguments.directory,
-            &plan.manifest,
-            &plan.action,
-        )
-        .await?;
-        let start = Start {
-            connection,
-            deployment: self,
-            plan: &plan,
-            package: &package,
-        };
-        let started = start
-            .confirm_and_send(plan.request(connection, self, &package))
-            .await?;
-        let started = StartedDeployment {
-            application: plan.application(),
-            started: &started,
-            before: plan.before.as_ref(),
-        };
+        let package = Package::pack(connection, &self.arguments.directory, &plan.manifest, &plan.action).await?;
+        let start = Start { connection, deployment: self, plan: &plan, package: &package };
+        let started = start.confirm_and_send(plan.request(connection, self, &package)).await?;
+        let started =
+            StartedDeployment { application: plan.application(), started: &started, before: plan.before.as_ref() };
         Ok(DeployOutput {
             notices: plan.manifest.checked.notices.clone(),
             package_notices: package.notices.clone(),
-            ..started
-                .follow(connection, &self.arguments, &plan.action)
-                .await?
+            ..started.follow(connection, &self.arguments, &plan.action).await?
         })
     }
 
@@ -183,30 +152,18 @@ impl Deployment {
             return Ok(None);
         };
         let current = application.versions.into_iter().find(|version| {
-            version.is_current
-                && (has_same_files || revision.is_some() && version.revision == revision)
+            version.is_current && (has_same_files || revision.is_some() && version.revision == revision)
         });
         Ok(current.map(|version| DeployOutput {
             urls: application.urls,
-            unchanged: (self.skips == Skip::SameCommit)
-                .then_some(version.revision)
-                .flatten(),
+            unchanged: (self.skips == Skip::SameCommit).then_some(version.revision).flatten(),
             ..DeployOutput::new(name, version.number)
         }))
     }
 }
 
 /// An application of the workspace; none if it does not exist yet.
-pub(crate) async fn find(
-    connection: &Connection,
-    name: &ApplicationName,
-) -> CommandResult<Option<ApplicationView>> {
-    let known = connection
-        .client
-        .applications(Some(&connection.workspace), Some(name.as_str()))
-        .await;
-    Ok(known
-        .map_err(connection.failed(format!("find `{name}`")))?
-        .into_iter()
-        .next())
+pub(crate) async fn find(connection: &Connection, name: &ApplicationName) -> CommandResult<Option<ApplicationView>> {
+    let known = connection.client.applications(Some(&connection.workspace), Some(name.as_str())).await;
+    Ok(known.map_err(connection.failed(format!("find `{name}`")))?.into_iter().next())
 }

@@ -1,9 +1,7 @@
 //! `pm domain`: the hostnames of an application.
 
 use clap::Subcommand;
-use common::api::domains::{
-    ADD, AddDomain, CHECK, DomainChecked, DomainSource, DomainView, LIST, REMOVE,
-};
+use common::api::domains::{ADD, AddDomain, CHECK, DomainChecked, DomainSource, DomainView, LIST, REMOVE};
 use common::id::{ApplicationName, HostPattern, InstanceTypeName};
 
 use crate::connection::Connection;
@@ -67,11 +65,7 @@ fn new_domain(text: &str) -> Result<HostPattern, String> {
 fn redirect_target(text: &str) -> Result<HostPattern, String> {
     let hostname = value::hostname(text)?;
     let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
-    if rest
-        .trim()
-        .trim_end_matches('/')
-        .contains(['/', ':', '?', '#'])
-    {
+    if rest.trim().trim_end_matches('/').contains(['/', ':', '?', '#']) {
         return Err(format!(
             "this redirect changes only the hostname: write `{hostname}`, or use `redirects` in the manifest"
         ));
@@ -82,38 +76,20 @@ fn redirect_target(text: &str) -> Result<HostPattern, String> {
 pub(crate) async fn run(connection: &Connection, verb: &DomainVerb) -> CommandResult {
     match verb {
         DomainVerb::List { application } => list(connection, application).await,
-        DomainVerb::Add {
-            application,
-            domain,
-            instance_type,
-            redirect_to,
-        } => {
-            let wanted = AddDomain {
-                instance_type: instance_type.clone(),
-                redirect_to: redirect_to.clone(),
-            };
+        DomainVerb::Add { application, domain, instance_type, redirect_to } => {
+            let wanted = AddDomain { instance_type: instance_type.clone(), redirect_to: redirect_to.clone() };
             add(connection, application, domain, wanted).await
         }
-        DomainVerb::Check {
-            application,
-            domain,
-        } => {
+        DomainVerb::Check { application, domain } => {
             let checked = check(connection, application, domain).await?;
             connection.print(&checked, |checked| describe_check(domain, checked))
         }
-        DomainVerb::Remove {
-            application,
-            domain,
-        } => {
+        DomainVerb::Remove { application, domain } => {
             let view = connection.application(application).await?;
             let target = (view.id, domain.clone());
-            connection
-                .change(&REMOVE, target, &(), &format!("remove `{domain}`"))
-                .await?;
+            connection.change(&REMOVE, target, &(), &format!("remove `{domain}`")).await?;
             let empty = serde_json::json!({});
-            connection.print(&empty, |_| {
-                format!("Removed `{domain}` from `{application}`.")
-            })
+            connection.print(&empty, |_| format!("Removed `{domain}` from `{application}`."))
         }
     }
 }
@@ -133,9 +109,7 @@ async fn add(
 ) -> CommandResult {
     let view = connection.application(application).await?;
     let target = (view.id, domain.clone());
-    connection
-        .change(&ADD, target, &wanted, &format!("add `{domain}`"))
-        .await?;
+    connection.change(&ADD, target, &wanted, &format!("add `{domain}`")).await?;
     if let Some(target) = &wanted.redirect_to
         && let Ok(domains) = connection.get(&LIST, view.id, "list the domains").await
         && domains.iter().all(|one| one.name != target.as_str())
@@ -156,10 +130,7 @@ async fn add(
         )),
     });
     connection.print(&checked, |checked| {
-        format!(
-            "`{domain}` belongs to `{application}`. {}",
-            describe_check(domain, checked)
-        )
+        format!("`{domain}` belongs to `{application}`. {}", describe_check(domain, checked))
     })
 }
 
@@ -196,10 +167,10 @@ fn describe(domains: &[DomainView]) -> String {
         };
         vec![
             domain.name.clone(),
-            domain.redirect_to.as_ref().map_or_else(
-                || domain.instance_type.to_string(),
-                |target| format!("redirect to {target}"),
-            ),
+            domain
+                .redirect_to
+                .as_ref()
+                .map_or_else(|| domain.instance_type.to_string(), |target| format!("redirect to {target}")),
             source.to_owned(),
             certificate,
         ]
@@ -214,15 +185,8 @@ mod tests {
     #[test]
     fn redirect_target_with_a_path_or_port_is_refused() {
         for text in ["https://a.test/shop", "a.test:8080", "a.test?b"] {
-            assert!(
-                redirect_target(text)
-                    .unwrap_err()
-                    .contains("write `a.test`")
-            );
+            assert!(redirect_target(text).unwrap_err().contains("write `a.test`"));
         }
-        assert_eq!(
-            redirect_target("https://a.test/").unwrap().as_str(),
-            "a.test"
-        );
+        assert_eq!(redirect_target("https://a.test/").unwrap().as_str(), "a.test");
     }
 }

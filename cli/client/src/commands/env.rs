@@ -11,8 +11,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, REVEAL, RevealRequest, SettingChange, SettingFilter, SettingView,
-    describe_overrides,
+    CHANGE, ChangeSettings, LIST, REVEAL, RevealRequest, SettingChange, SettingFilter, SettingView, describe_overrides,
 };
 use common::credentials::platform_variables;
 use common::id::{ApplicationName, InstanceTypeName};
@@ -100,32 +99,18 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
     match verb {
         EnvVerb::List { application } => {
             // Programs expect only settings, which they can unset.
-            let filter = SettingFilter {
-                release: None,
-                inherited: (!connection.output.is_json()).then_some(true),
-            };
+            let filter = SettingFilter { release: None, inherited: (!connection.output.is_json()).then_some(true) };
             let settings = list(connection, application, &filter).await?;
             connection.print(&settings, |all| describe_with_platform(all))
         }
-        EnvVerb::Get {
-            application,
-            name,
-            instance_type,
-        } => {
-            let request = RevealRequest {
-                name: name.clone(),
-                instance_type: instance_type.clone(),
-            };
+        EnvVerb::Get { application, name, instance_type } => {
+            let request = RevealRequest { name: name.clone(), instance_type: instance_type.clone() };
             get(connection, application, &request).await
         }
         EnvVerb::Export { application } => export(connection, application).await,
         EnvVerb::Set(arguments) => set::run(connection, arguments).await,
         EnvVerb::Pull(arguments) => pull::run(connection, arguments).await,
-        EnvVerb::Unset {
-            application,
-            names,
-            target,
-        } => {
+        EnvVerb::Unset { application, names, target } => {
             let changes = names.iter().map(|name| SettingChange {
                 name: name.clone(),
                 instance_type: target.instance_type.clone(),
@@ -134,13 +119,7 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
             });
             change(connection, application, changes.collect(), target).await
         }
-        EnvVerb::Import {
-            application,
-            file,
-            except,
-            plain,
-            target,
-        } => {
+        EnvVerb::Import { application, file, except, plain, target } => {
             let variables = file::read(connection, file, except)?.variables;
             let changes = variables.into_iter().map(|(name, value)| SettingChange {
                 name,
@@ -155,29 +134,19 @@ pub(crate) async fn run(connection: &Connection, verb: &EnvVerb) -> CommandResul
 }
 
 /// Prints a value as it is, so that a key can be redirected to a file. A single line gets a line break.
-async fn get(
-    connection: &Connection,
-    name: &ApplicationName,
-    request: &RevealRequest,
-) -> CommandResult {
+async fn get(connection: &Connection, name: &ApplicationName, request: &RevealRequest) -> CommandResult {
     let action = format!("read `{}` of `{name}`", request.name);
     let application = connection.application(name).await?.id;
-    let variable = connection
-        .change(&REVEAL, application, request, &action)
-        .await?;
+    let variable = connection.change(&REVEAL, application, request, &action).await?;
     if let (None, Some(owner)) = (&request.instance_type, &variable.instance_type) {
-        connection.inform(&format!(
-            "this is the value of `{owner}`; --type chooses another type"
-        ));
+        connection.inform(&format!("this is the value of `{owner}`; --type chooses another type"));
     }
     let value = variable.value.reveal();
     if connection.output.is_json() || io::stdout().is_terminal() {
         return connection.print(&variable, |_| printable(value));
     }
     let ending = if value.contains('\n') { "" } else { "\n" };
-    connection
-        .output
-        .bytes(format!("{value}{ending}").as_bytes())
+    connection.output.bytes(format!("{value}{ending}").as_bytes())
 }
 
 /// The settings of a release, or the current ones.
@@ -200,25 +169,15 @@ pub(crate) fn describe(settings: &[SettingView]) -> String {
 
 fn describe_with_platform(settings: &[SettingView]) -> String {
     let platform = platform_variables(settings).map(|(name, description)| {
-        vec![
-            name.to_owned(),
-            "all types".to_owned(),
-            format!("({description})"),
-            "platform".to_owned(),
-        ]
+        vec![name.to_owned(), "all types".to_owned(), format!("({description})"), "platform".to_owned()]
     });
     let rows = settings.iter().map(|one| row(one, settings));
     table(&COLUMNS, rows.chain(platform))
 }
 
 /// Formats a `.env` file, and names the values that a library may misread.
-fn format_dotenv<'a>(
-    connection: &Connection,
-    variables: impl Iterator<Item = (&'a str, &'a str)> + Clone,
-) -> String {
-    let ambiguous = variables
-        .clone()
-        .filter(|(_, value)| !dotenv::is_portable(value));
+fn format_dotenv<'a>(connection: &Connection, variables: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> String {
+    let ambiguous = variables.clone().filter(|(_, value)| !dotenv::is_portable(value));
     let names: Vec<&str> = ambiguous.map(|(name, _)| name).collect();
     if !names.is_empty() {
         connection.inform(&format!(
@@ -242,13 +201,9 @@ fn row(setting: &SettingView, all: &[SettingView]) -> Vec<String> {
 async fn export(connection: &Connection, name: &ApplicationName) -> CommandResult {
     let settings = list(connection, name, &SettingFilter::default()).await?;
     connection.print(&settings, |settings| {
-        let for_all = settings
-            .iter()
-            .filter(|setting| setting.instance_type.is_none());
+        let for_all = settings.iter().filter(|setting| setting.instance_type.is_none());
         let for_all: Vec<&SettingView> = for_all.collect();
-        let shown = for_all
-            .iter()
-            .filter_map(|setting| Some((setting.name.as_str(), setting.value.as_deref()?)));
+        let shown = for_all.iter().filter_map(|setting| Some((setting.name.as_str(), setting.value.as_deref()?)));
         let secrets = for_all.iter().filter(|setting| setting.value.is_none());
         let secrets = secrets.map(|setting| format!("# {} is a secret\n", setting.name));
         let others = settings.len().saturating_sub(for_all.len());
@@ -268,11 +223,7 @@ async fn change(
 ) -> CommandResult {
     let action = format!("change the settings of `{application}`");
     let is_set = changes.iter().any(|change| change.value.is_some());
-    let request = ChangeSettings {
-        workspace: connection.workspace.clone(),
-        application: application.clone(),
-        changes,
-    };
+    let request = ChangeSettings { workspace: connection.workspace.clone(), application: application.clone(), changes };
     let send = async || connection.change(&CHANGE, (), &request, &action).await;
     let changed = when_idle(connection, application, send).await?;
     let mut app_args = with_workspace(application.as_str(), &connection.workspace);
@@ -283,11 +234,7 @@ async fn change(
         connection.inform(&warning);
     }
     if !changed.read_by_build.is_empty() {
-        let names: Vec<&str> = changed
-            .read_by_build
-            .iter()
-            .map(VariableName::as_str)
-            .collect();
+        let names: Vec<&str> = changed.read_by_build.iter().map(VariableName::as_str).collect();
         connection.inform(&format!(
             "notice: the build probably read {}, and its result has not changed: run `pm deploy --rebuild {app_args}`",
             names.join(", ")

@@ -69,30 +69,15 @@ pub(crate) async fn run(verb: &GitVerb, global: &GlobalArguments) -> CommandResu
     match verb {
         GitVerb::Remote(arguments) => {
             // A remote can be added before the first login.
-            let current = Connection::to_workspace(global)
-                .await
-                .map(|connection| connection.workspace);
+            let current = Connection::to_workspace(global).await.map(|connection| connection.workspace);
             let workspace = current.unwrap_or_else(|_| global.workspace.clone());
-            remote::run(
-                arguments,
-                &GlobalArguments {
-                    workspace,
-                    ..global.clone()
-                },
-            )
+            remote::run(arguments, &GlobalArguments { workspace, ..global.clone() })
         }
         GitVerb::Serve(arguments) => receiver::serve(arguments, global).await,
         GitVerb::Answer(arguments) => receiver::handle_push(arguments, global).await,
-        GitVerb::Fetch {
-            application,
-            commit,
-            ..
-        } => fetch::run(application, commit.as_deref(), global).await,
+        GitVerb::Fetch { application, commit, .. } => fetch::run(application, commit.as_deref(), global).await,
         GitVerb::Forge => forge::run(crate::terminal::output::Output::new(global.format)).await,
-        GitVerb::Plan {
-            application,
-            assume_command,
-        } => fetch::plan(application, assume_command.clone(), global).await,
+        GitVerb::Plan { application, assume_command } => fetch::plan(application, assume_command.clone(), global).await,
         GitVerb::Receive(arguments) => hook::run(arguments, global).await,
     }
 }
@@ -110,13 +95,9 @@ fn git(arguments: &[&str]) -> Command {
 /// Runs git and returns its output, without the final line break.
 fn capture_stdout(mut command: Command, action: &str) -> CommandResult<String> {
     let output = command.stdin(Stdio::null()).output();
-    let output =
-        output.map_err(|error| failed(action, &format!("could not start git: {error}")))?;
+    let output = output.map_err(|error| failed(action, &format!("could not start git: {error}")))?;
     if !output.status.success() {
-        return Err(failed(
-            action,
-            &String::from_utf8_lossy(&output.stderr).trim(),
-        ));
+        return Err(failed(action, &String::from_utf8_lossy(&output.stderr).trim()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

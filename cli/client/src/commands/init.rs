@@ -39,12 +39,10 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
     let path = directory.join(MANIFEST_FILE);
     let action = format!("write {}", path.display());
     let detected = detect(arguments, directory, None, &action)?;
-    let written =
-        File::create_new(&path).and_then(|mut file| file.write_all(detected.manifest.as_bytes()));
+    let written = File::create_new(&path).and_then(|mut file| file.write_all(detected.manifest.as_bytes()));
     written.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => {
-            CommandError::new(code::FILE, &action, "the file already exists")
-                .next("check it with `pm app validate`")
+            CommandError::new(code::FILE, &action, "the file already exists").next("check it with `pm app validate`")
         }
         _ => CommandError::file(&action, &error),
     })?;
@@ -56,11 +54,7 @@ pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
         "notices": detected.notices(),
     });
     output.result(&report, |_| {
-        let all: String = detected
-            .plan
-            .iter()
-            .map(|item| item.labeled() + "\n")
-            .collect();
+        let all: String = detected.plan.iter().map(|item| item.labeled() + "\n").collect();
         let ignored = match ignored {
             true => format!("Wrote {PMIGNORE} too, with what git ignores.\n"),
             false => String::new(),
@@ -102,31 +96,17 @@ fn detect(
     action: &str,
 ) -> CommandResult<DetectedProject> {
     let detect = |flags: &ApproachArguments| {
-        let options = RecognitionOptions {
-            toolchains: Some(Toolchains::default()),
-            ..flags.options()
-        };
-        recognise(directory, name, options)
-            .map_err(|error| CommandError::new(code::FILE, action, error.to_string()))
+        let options = RecognitionOptions { toolchains: Some(Toolchains::default()), ..flags.options() };
+        recognise(directory, name, options).map_err(|error| CommandError::new(code::FILE, action, error.to_string()))
     };
     let mut detected = detect(&arguments.approach)?;
     if let Some(chosen) = arguments.approach.ask(&detected.settings, action)? {
         detected = detect(&chosen)?;
     }
     let checked = manifest::parse(&detected.manifest).map_err(|faults| {
-        CommandError::faults(
-            code::MANIFEST_INVALID,
-            action,
-            &directory.join(MANIFEST_FILE),
-            &detected.manifest,
-            faults,
-        )
+        CommandError::faults(code::MANIFEST_INVALID, action, &directory.join(MANIFEST_FILE), &detected.manifest, faults)
     })?;
-    if detected
-        .manifest
-        .lines()
-        .any(|line| line.starts_with(SERVICES_KEY))
-    {
+    if detected.manifest.lines().any(|line| line.starts_with(SERVICES_KEY)) {
         let warning = "if the application is running with a database already, delete `services`, or use the names in `pm service list`: a new name is a new, empty database";
         detected.plan.push(PlanItem::notice(warning));
     }
@@ -137,13 +117,13 @@ fn detect(
         detected.plan.push(PlanItem::notice("this is the plan for a new application: if it runs already, `pm deploy --dry-run` shows what would change, such as `keep`, `release` and `env`"));
     }
     if !detected.settings.values.is_empty() {
-        detected.plan.push(PlanItem::notice("the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`"));
+        detected.plan.push(PlanItem::notice(
+            "the manifest does not have the values of `.env` and `env_file`: set them with `pm env import`",
+        ));
     }
     if !detected.settings.missing.is_empty() {
         let names = Vec::from_iter(detected.settings.missing.iter().cloned()).join(" ");
-        detected.plan.push(PlanItem::notice(format!(
-            "the compose file uses variables that are not set: {names}"
-        )));
+        detected.plan.push(PlanItem::notice(format!("the compose file uses variables that are not set: {names}")));
     }
     let notices = notices_of(&detected.needs, &checked.spec.application);
     detected.plan.extend(notices);
@@ -163,20 +143,19 @@ fn notices_of(needs: &Needs, application: &ApplicationName) -> Vec<PlanItem> {
         image_databases,
     } = needs;
     notices.extend(image_databases.iter().map(|path| {
-        PlanItem::notice(format!("a manifest cannot keep a file of an image: after the first deployment, run `pm keep {application} {}`", common::text::typed(&path.to_string())))
+        PlanItem::notice(format!(
+            "a manifest cannot keep a file of an image: after the first deployment, run `pm keep {application} {}`",
+            common::text::typed(&path.to_string())
+        ))
     }));
     if *may_create_database {
-        let notice =
-            "the project mentions SQLite, but its file was not found: list it under `keep`";
+        let notice = "the project mentions SQLite, but its file was not found: list it under `keep`";
         notices.push(PlanItem::notice(notice));
     }
-    let (generated, required): (Vec<_>, Vec<_>) = (
-        generated.keys().cloned().collect(),
-        required.keys().cloned().collect(),
-    );
-    for (names, option) in [(generated, " --generate"), (required, "")]
-        .into_iter()
-        .filter(|(names, _)| !names.is_empty())
+    let (generated, required): (Vec<_>, Vec<_>) =
+        (generated.keys().cloned().collect(), required.keys().cloned().collect());
+    for (names, option) in
+        [(generated, " --generate"), (required, "")].into_iter().filter(|(names, _)| !names.is_empty())
     {
         let command = format!("pm env set {application} {}{option}", names.join(" "));
         notices.push(PlanItem::notice(format!(
@@ -207,44 +186,23 @@ fn exceptions(directory: &Path, manifest: &str) -> String {
         let git_args = ["check-ignore", "--no-index", "--", &path.to_string_lossy()];
         path.file_name().is_some() && revision::git(directory, &git_args).is_some()
     };
-    let mut tracked =
-        revision::listed_files(directory, &["--cached", "--ignored", "--exclude-standard"]);
+    let mut tracked = revision::listed_files(directory, &["--cached", "--ignored", "--exclude-standard"]);
     let checked = manifest::parse(manifest);
-    let images = checked
-        .iter()
-        .flat_map(|checked| checked.spec.image_sources());
+    let images = checked.iter().flat_map(|checked| checked.spec.image_sources());
     let contexts = images.filter_map(|image| build_context(directory, image));
-    tracked.extend(
-        contexts
-            .flat_map(|context| context.named)
-            .filter(|path| is_ignored(&path.as_path())),
-    );
-    let parents: BTreeSet<&Path> = tracked
-        .iter()
-        .flat_map(|path| path.ancestors().skip(1))
-        .collect();
+    tracked.extend(contexts.flat_map(|context| context.named).filter(|path| is_ignored(&path.as_path())));
+    let parents: BTreeSet<&Path> = tracked.iter().flat_map(|path| path.ancestors().skip(1)).collect();
     let pattern = |path: &Path| {
         ['\\', '*', '?', '[']
             .iter()
-            .fold(path.display().to_string(), |text, special| {
-                text.replace(*special, &format!("\\{special}"))
-            })
+            .fold(path.display().to_string(), |text, special| text.replace(*special, &format!("\\{special}")))
     };
     // No line can include a file of an ignored directory.
-    let parents = parents
-        .into_iter()
-        .filter(is_ignored)
-        .map(|parent| format!("!/{0}/\n/{0}/*\n", pattern(parent)));
+    let parents = parents.into_iter().filter(is_ignored).map(|parent| format!("!/{0}/\n/{0}/*\n", pattern(parent)));
     let files = tracked.iter().map(|path| {
         let line = format!("!/{}", pattern(path));
-        if directory.join(path).is_dir() {
-            format!("{line}\n{line}/**\n")
-        } else {
-            line + "\n"
-        }
+        if directory.join(path).is_dir() { format!("{line}\n{line}/**\n") } else { line + "\n" }
     });
     let lines: String = parents.chain(files).collect();
-    format!(
-        "\n# Access rules, and files that git tracks or a Dockerfile copies.\n!*/**/.htaccess\n{lines}"
-    )
+    format!("\n# Access rules, and files that git tracks or a Dockerfile copies.\n!*/**/.htaccess\n{lines}")
 }

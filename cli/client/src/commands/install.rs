@@ -51,28 +51,15 @@ pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) 
     let catalog = Catalog::open(&arguments.catalog)?;
     let Some(wanted) = &arguments.recipe else {
         let output = Output::new(global.format);
-        return if arguments.check {
-            check(&catalog, output)
-        } else {
-            list(&catalog, output)
-        };
+        return if arguments.check { check(&catalog, output) } else { list(&catalog, output) };
     };
     let entry = catalog.find(wanted)?;
     let name = arguments.name.as_ref().unwrap_or(&entry.recipe.id.name);
-    let verb = if arguments.update {
-        "update"
-    } else {
-        "install"
-    };
+    let verb = if arguments.update { "update" } else { "install" };
     let action = format!("{verb} `{name}`");
     let connection = Connection::to_workspace(global).await?;
     let before = deploy::find(&connection, name).await?;
-    let installation = Installation {
-        connection: &connection,
-        entry,
-        name,
-        action: &action,
-    };
+    let installation = Installation { connection: &connection, entry, name, action: &action };
     installation.check(before.as_ref(), arguments.update)?;
     for warning in warnings(&entry.recipe) {
         connection.inform(&format!("warning: {}", printable(&warning)));
@@ -90,21 +77,14 @@ pub(crate) async fn run(arguments: &InstallArguments, global: &GlobalArguments) 
         "comparison": deployed.story.comparison,
         "first_steps": deployed.story.first_steps,
     });
-    connection.print(&report, |_| {
-        installation.describe(&deployed, &answers, arguments.update)
-    })
+    connection.print(&report, |_| installation.describe(&deployed, &answers, arguments.update))
 }
 
 fn list(catalog: &Catalog, output: Output) -> CommandResult {
     let recipes = || catalog.entries().map(|entry| &entry.recipe);
     let rows = recipes().map(|recipe| {
         let until = recipe.id.supported_until.map(day).unwrap_or_default();
-        vec![
-            recipe.id.name.to_string(),
-            recipe.id.version.clone(),
-            until,
-            printable(&recipe.description),
-        ]
+        vec![recipe.id.name.to_string(), recipe.id.version.clone(), until, printable(&recipe.description)]
     });
     let report = recipes().map(|recipe| {
         let questions = recipe.questions.iter().map(|question| {
@@ -123,41 +103,28 @@ fn list(catalog: &Catalog, output: Output) -> CommandResult {
         })
     });
     output.result(&report.collect::<Vec<_>>(), |_| {
-        let warnings = recipes()
-            .flat_map(warnings)
-            .map(|warning| format!("warning: {}\n", printable(&warning)));
-        table(&["RECIPE", "VERSION", "FIXES UNTIL", "DESCRIPTION"], rows)
-            + &warnings.collect::<String>()
+        let warnings = recipes().flat_map(warnings).map(|warning| format!("warning: {}\n", printable(&warning)));
+        table(&["RECIPE", "VERSION", "FIXES UNTIL", "DESCRIPTION"], rows) + &warnings.collect::<String>()
     })
 }
 
 /// The things to know before a recipe is installed.
 fn warnings(recipe: &Recipe) -> Vec<String> {
     let RecipeVersion { name, version, .. } = &recipe.id;
-    let untried = recipe.is_untried.then(|| {
-        format!("{name} {version} has not been tried: its recipe was only run with a stand-in")
-    });
-    recipe
-        .id
-        .warnings(crate::system::now())
-        .into_iter()
-        .chain(untried)
-        .collect()
+    let untried = recipe
+        .is_untried
+        .then(|| format!("{name} {version} has not been tried: its recipe was only run with a stand-in"));
+    recipe.id.warnings(crate::system::now()).into_iter().chain(untried).collect()
 }
 
 fn check(catalog: &Catalog, output: Output) -> CommandResult {
-    let reasons: Vec<String> = catalog
-        .entries()
-        .flat_map(|entry| entry.recipe.stale_reasons(crate::system::now()))
-        .collect();
+    let reasons: Vec<String> =
+        catalog.entries().flat_map(|entry| entry.recipe.stale_reasons(crate::system::now())).collect();
     output.result(&reasons, |reasons| match &reasons[..] {
         [] => "All recipes are current.".to_owned(),
         _ => reasons.join("\n"),
     })?;
-    reasons
-        .is_empty()
-        .then_some(())
-        .ok_or_else(CommandError::problems_found)
+    reasons.is_empty().then_some(()).ok_or_else(CommandError::problems_found)
 }
 
 /// The recipe of an application's current release.
@@ -178,20 +145,14 @@ pub(super) fn describe_updates(
     let catalog = match Catalog::open(arguments) {
         Ok(catalog) => catalog,
         Err(error) => {
-            return format!(
-                "could not look for newer recipes: {}\n",
-                printable(&error.reason)
-            );
+            return format!("could not look for newer recipes: {}\n", printable(&error.reason));
         }
     };
     let lines = views.iter().filter_map(|view| {
         let current = installed(view)?;
         let entry = catalog.find(current.name.as_str()).ok();
         let newest = &entry.filter(|entry| entry.is_origin_of(view))?.recipe.id;
-        let command = with_workspace(
-            &format!("{} --name {} --update", newest.name, view.name),
-            workspace,
-        );
+        let command = with_workspace(&format!("{} --name {} --update", newest.name, view.name), workspace);
         newest.is_newer_than(current).then(|| {
             format!(
                 "{}: version {} is available, and {} is installed: run `pm install {command}`\n",
@@ -200,9 +161,7 @@ pub(super) fn describe_updates(
         })
     });
     let warnings = views.iter().flat_map(|view| {
-        let warnings = installed(view)
-            .into_iter()
-            .flat_map(|recipe| recipe.warnings(crate::system::now()));
+        let warnings = installed(view).into_iter().flat_map(|recipe| recipe.warnings(crate::system::now()));
         warnings.map(|warning| format!("{}: warning: {}\n", view.name, printable(&warning)))
     });
     warnings.chain(lines).collect()
@@ -229,17 +188,16 @@ impl Installation<'_> {
             };
         };
         match installed(before).filter(|one| one.name == wanted.name) {
-            None => Err(refused(format!("`{name}` exists, and runs something else"))
-                .next("choose another name with --name")),
-            Some(_) if !self.entry.is_origin_of(before) => Err(refused(format!(
-                "`{name}` was installed from another catalog"
-            ))
-            .next("name that one with --catalog")),
-            Some(current) if !is_update => Err(refused(format!(
-                "version {} is installed already",
-                current.version
-            ))
-            .next("add --update to update it, or choose another name with --name")),
+            None => {
+                Err(refused(format!("`{name}` exists, and runs something else"))
+                    .next("choose another name with --name"))
+            }
+            Some(_) if !self.entry.is_origin_of(before) => {
+                Err(refused(format!("`{name}` was installed from another catalog"))
+                    .next("name that one with --catalog"))
+            }
+            Some(current) if !is_update => Err(refused(format!("version {} is installed already", current.version))
+                .next("add --update to update it, or choose another name with --name")),
             Some(current) if current.is_newer_than(wanted) => Err(refused(format!(
                 "version {} is installed, and the recipe has the older {}",
                 current.version, wanted.version
@@ -264,11 +222,7 @@ impl Installation<'_> {
             origin: self.entry.origin(),
             settings: answers.changes.clone(),
             // An update stops the application, so a script that runs every night must not repeat it.
-            skips: if is_update {
-                Skip::SameFiles
-            } else {
-                Skip::Nothing
-            },
+            skips: if is_update { Skip::SameFiles } else { Skip::Nothing },
             ..Deployment::default()
         };
         deployment.deploy(self.connection).await
@@ -281,14 +235,8 @@ impl Installation<'_> {
             (true, Some(_)) => format!("Updated `{name}`"),
             (true, None) => format!("`{name}` is up to date"),
         };
-        let url = deployed
-            .urls
-            .first()
-            .map_or("", |url| url.trim_end_matches('/'));
-        let mut lines = vec![format!(
-            "{state}: {} {}.",
-            recipe.id.name, recipe.id.version
-        )];
+        let url = deployed.urls.first().map_or("", |url| url.trim_end_matches('/'));
+        let mut lines = vec![format!("{state}: {} {}.", recipe.id.name, recipe.id.version)];
         lines.extend(deployed.urls.iter().cloned());
         let typed = with_workspace(name.as_str(), &self.connection.workspace);
         if !is_update {
@@ -300,16 +248,10 @@ impl Installation<'_> {
             lines.extend(steps.text.lines().map(printable));
         }
         for (key, password) in &answers.generated {
-            lines.push(format!(
-                "{key} is {}. `pm env get {typed} {key}` shows it again.",
-                password.reveal()
-            ));
+            lines.push(format!("{key} is {}. `pm env get {typed} {key}` shows it again.", password.reveal()));
         }
         for key in &answers.earlier_passwords {
-            lines
-                .extend((!is_update).then(|| {
-                    format!("{key} was set before: `pm env get {typed} {key}` shows it.")
-                }));
+            lines.extend((!is_update).then(|| format!("{key} was set before: `pm env get {typed} {key}` shows it.")));
         }
         lines.join("\n")
     }

@@ -49,15 +49,9 @@ pub(crate) enum JobVerb {
 
 pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> CommandResult {
     match verb {
-        JobVerb::List { application, limit } => {
-            list(connection, application.as_ref(), *limit).await
-        }
+        JobVerb::List { application, limit } => list(connection, application.as_ref(), *limit).await,
         JobVerb::Show { job } => {
-            let view = connection
-                .client
-                .job(*job)
-                .await
-                .map_err(connection.failed(format!("show job {job}")))?;
+            let view = connection.client.job(*job).await.map_err(connection.failed(format!("show job {job}")))?;
             let names = names(connection).await?;
             let named = NamedJob::new(&view, &view.job, &names);
             connection.print(&named, detail)
@@ -67,21 +61,14 @@ pub(crate) async fn run(connection: &Connection, verb: &JobVerb) -> CommandResul
             // The exit code is that of the job, even if the names cannot be read.
             let names = names(connection).await.unwrap_or_default();
             let named = NamedJob::new(&view, &view.job, &names);
-            connection.print(&named, |_| {
-                ended(&view.job, &view.urls) + &first_steps(&view)
-            })
+            connection.print(&named, |_| ended(&view.job, &view.urls) + &first_steps(&view))
         }
         JobVerb::Abort { job } => abort(connection, *job).await,
     }
 }
 
 /// Waits for a job that a verb has started, and prints its result.
-pub(crate) async fn finish(
-    connection: &Connection,
-    started: &JobStarted,
-    action: &str,
-    detach: bool,
-) -> CommandResult {
+pub(crate) async fn finish(connection: &Connection, started: &JobStarted, action: &str, detach: bool) -> CommandResult {
     if detach {
         return connection.print(started, |started| {
             let job = started.job;
@@ -93,9 +80,7 @@ pub(crate) async fn finish(
 }
 
 fn ended(job: &Job, urls: &[String]) -> String {
-    let Job {
-        id, version_number, ..
-    } = job;
+    let Job { id, version_number, .. } = job;
     let mut text = match job.kind {
         JobKind::Deploy => format!("Job {id} is done: release {version_number} is deployed.\n"),
         JobKind::Promote | JobKind::Rollback => {
@@ -111,10 +96,7 @@ fn ended(job: &Job, urls: &[String]) -> String {
             format!("Job {id} is done: point {point} is restored.\n")
         }
         JobKind::Backup | JobKind::Restore | JobKind::Move => {
-            return format!(
-                "Job {id} is done: the {} is complete.",
-                variant_name(&job.kind)
-            );
+            return format!("Job {id} is done: the {} is complete.", variant_name(&job.kind));
         }
         JobKind::Delete => {
             format!("Job {id} is done: the application is deleted, and its hostnames are free.\n")
@@ -128,46 +110,16 @@ fn ended(job: &Job, urls: &[String]) -> String {
     text
 }
 
-async fn list(
-    connection: &Connection,
-    application: Option<&ApplicationName>,
-    limit: u32,
-) -> CommandResult {
+async fn list(connection: &Connection, application: Option<&ApplicationName>, limit: u32) -> CommandResult {
     const ACTION: &str = "list the jobs";
     let application = connection.application_id(application).await?;
-    let filter = JobFilter {
-        application,
-        limit: Some(limit.into()),
-        before: None,
-        runs: Some(true),
-        data: Some(true),
-    };
-    let jobs = connection
-        .client
-        .get(&LIST, (), &filter)
-        .await
-        .map_err(connection.failed(ACTION))?;
+    let filter = JobFilter { application, limit: Some(limit.into()), before: None, runs: Some(true), data: Some(true) };
+    let jobs = connection.client.get(&LIST, (), &filter).await.map_err(connection.failed(ACTION))?;
     let names = names(connection).await?;
-    let jobs: Vec<_> = jobs
-        .iter()
-        .map(|job| NamedJob::new(job, job, &names))
-        .collect();
+    let jobs: Vec<_> = jobs.iter().map(|job| NamedJob::new(job, job, &names)).collect();
     connection.print(&jobs, |jobs| {
         let rows = jobs.iter().map(row);
-        table(
-            &[
-                "JOB",
-                "KIND",
-                "APPLICATION",
-                "RELEASE",
-                "STATE",
-                "CREATED",
-                "TOOK",
-                "BY",
-                "WORKSPACE",
-            ],
-            rows,
-        )
+        table(&["JOB", "KIND", "APPLICATION", "RELEASE", "STATE", "CREATED", "TOOK", "BY", "WORKSPACE"], rows)
     })
 }
 
@@ -206,14 +158,7 @@ fn row(named: &NamedJob<'_, Job>) -> Vec<String> {
     vec![
         job.id.to_string(),
         variant_name(&job.kind),
-        named
-            .application_name
-            .unwrap_or(if job.application == CLUSTER {
-                "(all)"
-            } else {
-                "(deleted)"
-            })
-            .to_owned(),
+        named.application_name.unwrap_or(if job.application == CLUSTER { "(all)" } else { "(deleted)" }).to_owned(),
         format!("r{}", named.release),
         variant_name(&job.state),
         ago(job.created),
@@ -224,10 +169,7 @@ fn row(named: &NamedJob<'_, Job>) -> Vec<String> {
 }
 
 fn duration(job: &Job) -> String {
-    job.finished.map_or_else(
-        || "-".to_owned(),
-        |finished| finished.since(job.created).rounded(),
-    )
+    job.finished.map_or_else(|| "-".to_owned(), |finished| finished.since(job.created).rounded())
 }
 
 fn detail(named: &NamedJob<'_, JobView>) -> String {
@@ -237,34 +179,20 @@ fn detail(named: &NamedJob<'_, JobView>) -> String {
         job.id,
         variant_name(&job.kind),
         job.version_number,
-        named
-            .application_name
-            .unwrap_or(if job.application == CLUSTER {
-                "the cluster"
-            } else {
-                "a deleted application"
-            }),
+        named.application_name.unwrap_or(if job.application == CLUSTER {
+            "the cluster"
+        } else {
+            "a deleted application"
+        }),
         variant_name(&job.state),
         job.created,
         duration(job),
         job.by.as_deref().unwrap_or("-")
     );
-    let plan = view
-        .story
-        .plan
-        .iter()
-        .map(|item| printable(&item.labeled()));
-    let findings = view
-        .story
-        .findings
-        .iter()
-        .map(|item| printable(&item.labeled()));
+    let plan = view.story.plan.iter().map(|item| printable(&item.labeled()));
+    let findings = view.story.findings.iter().map(|item| printable(&item.labeled()));
     let parts = job.parts.iter().map(|part| format!("part: job {part}"));
-    let lines: Vec<String> = plan
-        .chain(describe(&view.story.comparison))
-        .chain(findings)
-        .chain(parts)
-        .collect();
+    let lines: Vec<String> = plan.chain(describe(&view.story.comparison)).chain(findings).chain(parts).collect();
     if !lines.is_empty() {
         text = text + &lines.join("\n") + "\n\n";
     }
@@ -302,9 +230,7 @@ fn first_steps(view: &JobView) -> String {
 }
 
 async fn abort(connection: &Connection, job: JobId) -> CommandResult {
-    connection
-        .change(&ABORT, job, &(), &format!("abort job {job}"))
-        .await?;
+    connection.change(&ABORT, job, &(), &format!("abort job {job}")).await?;
     connection.print(&serde_json::json!({ "job": job, "aborted": true }), |_| {
         format!("Aborted job {job}. Everything that it started is being stopped.")
     })

@@ -110,11 +110,7 @@ pub(crate) fn unkept_files(view: &ApplicationView) -> String {
     let Some((list, command)) = written(view, None) else {
         return String::new();
     };
-    let cost = if view.keep.is_empty() {
-        format!(" (then {COST_NOTICE})")
-    } else {
-        String::new()
-    };
+    let cost = if view.keep.is_empty() { format!(" (then {COST_NOTICE})") } else { String::new() };
     format!(
         "{} has written {list}, which the next deployment or restart may not keep; `{command}` does{cost}\n",
         view.name

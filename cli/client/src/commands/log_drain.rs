@@ -54,13 +54,9 @@ pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Command
         LogDrainVerb::Add { receiver, .. } => {
             let url = read_url(receiver.as_deref())?;
             let request = NewLogDrain { url };
-            let id = connection
-                .change(&ADD, view.id, &request, ADD.action)
-                .await?;
+            let id = connection.change(&ADD, view.id, &request, ADD.action).await?;
             output.result(&json!({ "id": id }), |_| {
-                format!(
-                    "Added drain {id}. `pm app log-drain list {typed}` shows whether lines arrive."
-                )
+                format!("Added drain {id}. `pm app log-drain list {typed}` shows whether lines arrive.")
             })
         }
         LogDrainVerb::List { .. } => {
@@ -69,12 +65,8 @@ pub(crate) async fn run(connection: &Connection, verb: &LogDrainVerb) -> Command
         }
         LogDrainVerb::Remove { drain, .. } => {
             let target = (view.id, LogDrainId(*drain));
-            connection
-                .change(&REMOVE, target, &(), REMOVE.action)
-                .await?;
-            output.result(&json!({ "removed": drain }), |_| {
-                format!("Removed drain {drain}.")
-            })
+            connection.change(&REMOVE, target, &(), REMOVE.action).await?;
+            output.result(&json!({ "removed": drain }), |_| format!("Removed drain {drain}."))
         }
     }
 }
@@ -106,14 +98,7 @@ fn human(drains: &[LogDrainView], typed: &str) -> String {
             ByteSize(drain.status.lost_bytes).to_string(),
         ]
     });
-    let header = [
-        "DRAIN",
-        "RECEIVER",
-        "ADDED BY",
-        "LINES SENT",
-        "WAITING",
-        "LOST",
-    ];
+    let header = ["DRAIN", "RECEIVER", "ADDED BY", "LINES SENT", "WAITING", "LOST"];
     table(&header, rows) + &drains.iter().flat_map(warnings).collect::<String>()
 }
 
@@ -121,18 +106,13 @@ fn warnings(drain: &LogDrainView) -> impl Iterator<Item = String> {
     let (id, status) = (drain.id, &drain.status);
     let error = status.last_error.as_ref().zip(drain.error_node);
     let error = error.map(|(error, node)| {
-        let state = if status.failures > 0 {
-            "is failing"
-        } else {
-            "works again"
-        };
+        let state = if status.failures > 0 { "is failing" } else { "works again" };
         let (when, reason) = (ago(error.at), printable(&error.message));
         format!("drain {id} {state}; last error, on node {node}, {when}: {reason}\n")
     });
-    let silent = drain.silent_nodes.iter().map(move |node| {
-        format!(
-            "drain {id} has no current figures from node {node}, which may be down or too old\n"
-        )
-    });
+    let silent = drain
+        .silent_nodes
+        .iter()
+        .map(move |node| format!("drain {id} has no current figures from node {node}, which may be down or too old\n"));
     error.into_iter().chain(silent)
 }

@@ -15,9 +15,7 @@ use node::tls::{TlsError, fetch_authority};
 
 pub use self::secrets::Secrets;
 use crate::connection::Connection;
-use crate::connection::access::{
-    Access, GlobalArguments, read_authority, resolve_url, token_variable,
-};
+use crate::connection::access::{Access, GlobalArguments, read_authority, resolve_url, token_variable};
 use crate::connection::credentials::{Login, Logins};
 use crate::error::{CommandError, CommandResult, cause_of, code};
 use crate::system::now;
@@ -71,10 +69,7 @@ pub(crate) struct LoginTarget<'a> {
 impl LoginTarget<'_> {
     /// A connection with this token.
     fn connect(&self, token: &str) -> CommandResult<Connection> {
-        let access = Access {
-            authority: self.authority.clone(),
-            ..Access::plain(self.url, token)
-        };
+        let access = Access { authority: self.authority.clone(), ..Access::plain(self.url, token) };
         let output = Output::new(self.global.format);
         Connection::to(access, self.global.workspace.clone(), output)
     }
@@ -108,10 +103,9 @@ pub(crate) async fn run(arguments: &LoginArguments, global: &GlobalArguments) ->
     }
     logins.choose(url, Some(login));
     let path = logins.save()?;
-    Output::new(global.format).result(
-        &serde_json::json!({ "url": url, "cluster": cluster.id, "file": path }),
-        |_| format!("Logged in to {url} (cluster {}).", cluster.id),
-    )
+    Output::new(global.format).result(&serde_json::json!({ "url": url, "cluster": cluster.id, "file": path }), |_| {
+        format!("Logged in to {url} (cluster {}).", cluster.id)
+    })
 }
 
 /// Returns a valid token: a known one, or a new one for a person who logs in.
@@ -122,12 +116,8 @@ async fn authenticate(
 ) -> CommandResult<(String, ClusterView)> {
     let mut secrets = Secrets::new(&target.action);
     let method = match arguments {
-        LoginArguments {
-            user: Some(name), ..
-        } => Some(LoginMethod::Password(name.clone(), arguments.new_password)),
-        LoginArguments {
-            invitation: true, ..
-        } => Some(LoginMethod::Invitation),
+        LoginArguments { user: Some(name), .. } => Some(LoginMethod::Password(name.clone(), arguments.new_password)),
+        LoginArguments { invitation: true, .. } => Some(LoginMethod::Invitation),
         LoginArguments { device: true, .. } => Some(LoginMethod::Device),
         _ => None,
     };
@@ -164,8 +154,7 @@ pub(crate) async fn end(connection: &Connection) -> CommandResult {
     let is_logged_out = |error: &pacemaker_client::Error| {
         // Tokens for programs remain valid; only this machine forgets them.
         let problem = error.problem();
-        problem
-            .is_some_and(|problem| problem.status == 401 || problem.code == ProblemCode::NoSession)
+        problem.is_some_and(|problem| problem.status == 401 || problem.code == ProblemCode::NoSession)
     };
     match ended {
         Err(error) if !is_logged_out(&error) => {
@@ -197,18 +186,15 @@ async fn authority(
     let Some(fingerprint) = &arguments.fingerprint else {
         return Ok(logins.get(url).and_then(|login| login.authority.clone()));
     };
-    fetch_authority(url, fingerprint)
-        .await
-        .map(Some)
-        .map_err(|error| {
-            let action = format!("fetch the authority's certificate from {url}");
-            match error {
-                TlsError::OtherAuthority { .. } => CommandError::new(
-                    code::OTHER_CLUSTER,
-                    action,
-                    "its fingerprint is different, so the token was not sent",
-                ),
-                error => CommandError::new(code::UNREACHABLE, action, cause_of(&error)),
-            }
-        })
+    fetch_authority(url, fingerprint).await.map(Some).map_err(|error| {
+        let action = format!("fetch the authority's certificate from {url}");
+        match error {
+            TlsError::OtherAuthority { .. } => CommandError::new(
+                code::OTHER_CLUSTER,
+                action,
+                "its fingerprint is different, so the token was not sent",
+            ),
+            error => CommandError::new(code::UNREACHABLE, action, cause_of(&error)),
+        }
+    })
 }

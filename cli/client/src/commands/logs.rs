@@ -68,11 +68,7 @@ pub(crate) struct LogsArguments {
 
 impl LogsArguments {
     const fn is_search(&self) -> bool {
-        self.since.is_some()
-            || self.until.is_some()
-            || self.grep.is_some()
-            || self.requests
-            || self.request.is_some()
+        self.since.is_some() || self.until.is_some() || self.grep.is_some() || self.requests || self.request.is_some()
     }
 }
 
@@ -93,12 +89,7 @@ struct Source {
 
 impl From<&GoneInstance> for Source {
     fn from(gone: &GoneInstance) -> Self {
-        Self {
-            instance: gone.id,
-            instance_type: gone.instance_type.clone(),
-            version: gone.version,
-            is_gone: true,
-        }
+        Self { instance: gone.id, instance_type: gone.instance_type.clone(), version: gone.version, is_gone: true }
     }
 }
 
@@ -137,22 +128,12 @@ fn no_logs_error(view: &ApplicationView, arguments: &LogsArguments) -> CommandEr
         (None, None) => "there are neither instances nor old logs".to_owned(),
     };
     let next = if view.current.is_none() {
-        format!(
-            "`pm why {}` explains the last deployment, with its output",
-            typed_application(view)
-        )
+        format!("`pm why {}` explains the last deployment, with its output", typed_application(view))
     } else {
         let name = typed_application(view);
-        format!(
-            "`pm status {name}` lists the instances, and `pm logs {name} --since 7d` searches older logs"
-        )
+        format!("`pm status {name}` lists the instances, and `pm logs {name} --since 7d` searches older logs")
     };
-    CommandError::new(
-        code::NOT_FOUND,
-        format!("show the logs of `{}`", view.name),
-        reason,
-    )
-    .next(next)
+    CommandError::new(code::NOT_FOUND, format!("show the logs of `{}`", view.name), reason).next(next)
 }
 
 /// The instances to print: the one that was asked for, or those of the versions that are
@@ -167,12 +148,7 @@ fn sources(view: &ApplicationView, arguments: &LogsArguments) -> Vec<Source> {
         .versions
         .iter()
         .filter(|version| instance.is_some() || view.is_shown(version))
-        .flat_map(|version| {
-            version
-                .instance_types
-                .iter()
-                .map(|one| (version.number, one))
-        })
+        .flat_map(|version| version.instance_types.iter().map(|one| (version.number, one)))
         .flat_map(|(version, instance_type)| {
             let instances = instance_type.instances.iter();
             instances.map(move |instance| Source {

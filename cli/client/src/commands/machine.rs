@@ -4,10 +4,7 @@
 //! JSON on standard input, which keeps secrets out of the list of processes. The response is the last line of standard
 //! output. Every step can be repeated after an interruption.
 
-#![expect(
-    missing_docs,
-    reason = "public only for the other end; fields have a comment if their name is not enough"
-)]
+#![expect(missing_docs, reason = "public only for the other end; fields have a comment if their name is not enough")]
 
 pub mod firewall;
 
@@ -49,17 +46,11 @@ pub enum Step {
     /// Creates a cluster.
     Create { hostname: String },
     /// Restores a cluster from the backup that follows on standard input.
-    Restore {
-        made: Timestamp,
-        passphrase: Option<Secret>,
-    },
+    Restore { made: Timestamp, passphrase: Option<Secret> },
     /// Notes that the restore is complete.
     EndRestore,
     /// Returns one of these addresses at which a pacemaker of the cluster responds.
-    FindPacemaker {
-        apis: Vec<String>,
-        fingerprint: Digest,
-    },
+    FindPacemaker { apis: Vec<String>, fingerprint: Digest },
     /// Joins a cluster.
     Join { token: Secret },
     /// Starts the agent, unless it is running.
@@ -127,9 +118,7 @@ impl NodeFacts {
     /// The ports of its router, if it has one.
     pub fn router_ports(&self) -> Vec<u16> {
         let ports = [self.http_port].into_iter().chain(self.https_port);
-        ports
-            .filter(|_| self.roles.contains(&Role::Router))
-            .collect()
+        ports.filter(|_| self.roles.contains(&Role::Router)).collect()
     }
 
     pub fn is_pacemaker(&self) -> bool {

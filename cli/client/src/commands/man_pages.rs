@@ -34,8 +34,5 @@ fn write(command: &Command, directory: &Path) -> io::Result<()> {
         .source(concat!("Paasmaker ", env!("CARGO_PKG_VERSION")))
         .manual("Paasmaker")
         .generate_to(directory)?;
-    command
-        .get_subcommands()
-        .filter(|verb| !verb.is_hide_set())
-        .try_for_each(|verb| write(verb, directory))
+    command.get_subcommands().filter(|verb| !verb.is_hide_set()).try_for_each(|verb| write(verb, directory))
 }

@@ -42,9 +42,7 @@ pub(crate) struct NewArguments {
 pub(crate) fn run(arguments: &NewArguments, output: Output) -> CommandResult {
     let name = &arguments.name;
     create(arguments, Path::new(""))?;
-    output.result(&serde_json::json!({ "path": name }), |_| {
-        format!("Created {name}/. `pm deploy {name}` deploys it.")
-    })
+    output.result(&serde_json::json!({ "path": name }), |_| format!("Created {name}/. `pm deploy {name}` deploys it."))
 }
 
 /// Writes the project to standard output as a tar archive, for SSH sessions.
@@ -53,13 +51,8 @@ pub(crate) fn print_archive(arguments: &NewArguments) -> CommandResult {
     let action = format!("create the project `{name}`");
     let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
     if !names.contains(&&*from) && !from.starts_with("https://") {
-        let next = format!(
-            "choose {}, or the https:// URL of a repository",
-            names.join(", ")
-        );
-        return Err(
-            CommandError::usage(action, "this template is not available over SSH").next(next),
-        );
+        let next = format!("choose {}, or the https:// URL of a repository", names.join(", "));
+        return Err(CommandError::usage(action, "this template is not available over SSH").next(next));
     }
     if io::stdout().is_terminal() {
         let next = format!("leave out `-t`: ssh … new {name} --from TEMPLATE | tar xf -");
@@ -68,8 +61,7 @@ pub(crate) fn print_archive(arguments: &NewArguments) -> CommandResult {
     let parent = TemporaryDirectory::new().map_err(|error| CommandError::file(&action, &error))?;
     create(arguments, parent.path())?;
     let mut tar = Command::new("tar");
-    tar.args(["-cf", "-", "--", name.as_str()])
-        .current_dir(parent.path());
+    tar.args(["-cf", "-", "--", name.as_str()]).current_dir(parent.path());
     source::run(tar, "tar", &action)
 }
 
@@ -80,8 +72,7 @@ fn create(arguments: &NewArguments, parent: &Path) -> CommandResult {
     let target = parent.join(name.as_str());
     if target.symlink_metadata().is_ok() {
         return Err(
-            CommandError::new(code::FILE, action, format!("{name} already exists here"))
-                .next("choose another name"),
+            CommandError::new(code::FILE, action, format!("{name} already exists here")).next("choose another name")
         );
     }
     let scratch = TemporaryDirectory::new().map_err(failed)?;
@@ -93,8 +84,9 @@ fn create(arguments: &NewArguments, parent: &Path) -> CommandResult {
     } else {
         let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
         let reason = format!("there is no template `{}`", from.display());
-        return Err(CommandError::usage(action, reason)
-            .next(format!("choose {}, or name a repository", names.join(", "))));
+        return Err(
+            CommandError::usage(action, reason).next(format!("choose {}, or name a repository", names.join(", ")))
+        );
     };
     source.check_links(&action)?;
     let answers = ask_all(&source.directory.join(QUESTIONS_FILE), arguments, &action)?;
@@ -103,9 +95,7 @@ fn create(arguments: &NewArguments, parent: &Path) -> CommandResult {
     let copied = copy(&source.directory, &partial, &answers)
         .and_then(|()| finish(&partial, name))
         .and_then(|()| fs::rename(&partial, target));
-    copied
-        .or_else(|error| host::remove_if_present(&partial).and(Err(error)))
-        .map_err(failed)
+    copied.or_else(|error| host::remove_if_present(&partial).and(Err(error))).map_err(failed)
 }
 
 fn write_all(directory: &Path, files: &[(&str, &str)]) -> io::Result<()> {
@@ -117,41 +107,24 @@ fn write_all(directory: &Path, files: &[(&str, &str)]) -> io::Result<()> {
 }
 
 /// The answers to the questions in a file, if it exists: from the arguments, the user, or the defaults.
-fn ask_all(
-    file: &Path,
-    arguments: &NewArguments,
-    action: &str,
-) -> CommandResult<BTreeMap<String, String>> {
+fn ask_all(file: &Path, arguments: &NewArguments, action: &str) -> CommandResult<BTreeMap<String, String>> {
     let refused = |reason: String| CommandError::usage(action, reason);
-    let all = if file.exists() {
-        questions(&text_file::read(file)?).map_err(refused)?
-    } else {
-        Vec::new()
-    };
+    let all = if file.exists() { questions(&text_file::read(file)?).map_err(refused)? } else { Vec::new() };
     let mut provided: BTreeMap<_, _> = arguments.answers.iter().cloned().collect();
-    if let Some(name) = provided
-        .keys()
-        .find(|name| all.iter().all(|one| one.name != **name))
-    {
+    if let Some(name) = provided.keys().find(|name| all.iter().all(|one| one.name != **name)) {
         return Err(refused(format!("the template has no question `{name}`")));
     }
     let mut answers = BTreeMap::from([(NAME.to_owned(), arguments.name.to_string())]);
-    for Question {
-        name,
-        prompt,
-        default,
-    } in all.into_iter().filter(|one| one.name != NAME)
-    {
+    for Question { name, prompt, default } in all.into_iter().filter(|one| one.name != NAME) {
         let default = default.map(|text| fill(&text, &answers, ""));
         let typed = match provided.remove(&name) {
-            None if io::stdin().is_terminal() => ask(&prompt, default.as_deref())
-                .map_err(|error| CommandError::file(action, &error))?,
+            None if io::stdin().is_terminal() => {
+                ask(&prompt, default.as_deref()).map_err(|error| CommandError::file(action, &error))?
+            }
             provided => provided,
         };
-        let missing = || {
-            refused(format!("the question `{name}` has no answer"))
-                .next(format!("add --set {name}=ANSWER"))
-        };
+        let missing =
+            || refused(format!("the question `{name}` has no answer")).next(format!("add --set {name}=ANSWER"));
         let answer = typed.or(default).ok_or_else(missing)?;
         answers.insert(name, answer);
     }
@@ -160,11 +133,7 @@ fn ask_all(
 
 fn ask(prompt: &str, default: Option<&str>) -> io::Result<Option<String>> {
     let default = default.map(|text| format!(" [{text}]")).unwrap_or_default();
-    write!(
-        io::stderr(),
-        "{}: ",
-        host::printable(&format!("{prompt}{default}"))
-    )?;
+    write!(io::stderr(), "{}: ", host::printable(&format!("{prompt}{default}")))?;
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     Ok(Some(line.trim().to_owned()).filter(|answer| !answer.is_empty()))
@@ -175,10 +144,7 @@ fn copy(from: &Path, to: &Path, answers: &BTreeMap<String, String>) -> io::Resul
     let entries = fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()?;
     fs::create_dir(to)?;
     for entry in entries {
-        let (name, metadata) = (
-            entry.file_name().to_string_lossy().into_owned(),
-            entry.metadata()?,
-        );
+        let (name, metadata) = (entry.file_name().to_string_lossy().into_owned(), entry.metadata()?);
         let target = to.join(entry.file_name());
         if [".git", ".hg"].contains(&name.as_str())
             || name.starts_with('.') && name.ends_with(&format!(".{}.partial", std::process::id()))
@@ -190,11 +156,7 @@ fn copy(from: &Path, to: &Path, answers: &BTreeMap<String, String>) -> io::Resul
             std::os::unix::fs::symlink(fs::read_link(entry.path())?, target)?;
         } else if metadata.is_file() {
             fs::copy(entry.path(), &target)?;
-            let bytes = if metadata.len() <= TEMPLATE_MAX_BYTES {
-                fs::read(&target)?
-            } else {
-                Vec::new()
-            };
+            let bytes = if metadata.len() <= TEMPLATE_MAX_BYTES { fs::read(&target)? } else { Vec::new() };
             let text = String::from_utf8(bytes).unwrap_or_default();
             let filled = fill(&text, answers, &name);
             if filled != text {
@@ -215,9 +177,7 @@ fn finish(project: &Path, name: &ApplicationName) -> io::Result<()> {
     let text = common::text::decode(&fs::read(&path)?).ok();
     let renamed = text.and_then(|text| common::manifest::renamed(&text, name));
     let renamed = renamed.ok_or_else(|| {
-        io::Error::other(format!(
-            "the template's {MANIFEST_FILE} is invalid: check it with `pm app validate`"
-        ))
+        io::Error::other(format!("the template's {MANIFEST_FILE} is invalid: check it with `pm app validate`"))
     })?;
     // It may be a link to a file that is not ours to change.
     fs::remove_file(&path)?;

@@ -84,39 +84,20 @@ pub(crate) async fn run(connection: &Connection, verb: &NodeVerb) -> CommandResu
             drain::run(connection, node, *detach).await
         }
         NodeVerb::Address { node, addresses } => {
-            let (node, body) = (
-                connection.node(node).await?,
-                PublicAddresses {
-                    addresses: addresses.clone(),
-                },
-            );
-            connection
-                .change(&SET_ADDRESSES, node, &body, SET_ADDRESSES.action)
-                .await?;
-            connection.print(&body, |_| {
-                format!(
-                    "Visitors reach node {node} at {}.",
-                    common::network::list(addresses)
-                )
-            })
+            let (node, body) = (connection.node(node).await?, PublicAddresses { addresses: addresses.clone() });
+            connection.change(&SET_ADDRESSES, node, &body, SET_ADDRESSES.action).await?;
+            connection.print(&body, |_| format!("Visitors reach node {node} at {}.", common::network::list(addresses)))
         }
         NodeVerb::Undrain { node } => undrain(connection, connection.node(node).await?).await,
-        NodeVerb::Remove { node, lose_data } => {
-            remove::run(connection, connection.node(node).await?, *lose_data).await
-        }
-        NodeVerb::Readmit { node } => {
-            remove::readmit(connection, connection.node(node).await?).await
-        }
+        NodeVerb::Remove { node, lose_data } => remove::run(connection, connection.node(node).await?, *lose_data).await,
+        NodeVerb::Readmit { node } => remove::readmit(connection, connection.node(node).await?).await,
     }
 }
 
 async fn list(connection: &Connection) -> CommandResult {
     let nodes = connection.get(&LIST, (), "list the nodes").await?;
     connection.print(&nodes, |nodes| {
-        table(
-            &["NODE", "NAME", "STATE", "ROLES", "ZONE", "RELEASE", "API"],
-            nodes.iter().map(row),
-        )
+        table(&["NODE", "NAME", "STATE", "ROLES", "ZONE", "RELEASE", "API"], nodes.iter().map(row))
     })
 }
 
@@ -127,30 +108,16 @@ async fn show(connection: &Connection, node: NodeId) -> CommandResult {
 
 /// One node. If it does not exist, the error points to the list.
 async fn view(connection: &Connection, node: NodeId, action: &str) -> CommandResult<NodeView> {
-    connection
-        .client
-        .node(node)
-        .await
-        .map_err(connection.failed(action))
-        .map_err(suggest_list)
+    connection.client.node(node).await.map_err(connection.failed(action)).map_err(suggest_list)
 }
 
 fn suggest_list(error: CommandError) -> CommandError {
-    if error.code == ProblemCode::NodeNotFound {
-        error.next("`pm node list` lists the nodes")
-    } else {
-        error
-    }
+    if error.code == ProblemCode::NodeNotFound { error.next("`pm node list` lists the nodes") } else { error }
 }
 
 async fn undrain(connection: &Connection, node: NodeId) -> CommandResult {
-    connection
-        .change(&UNDRAIN, node, &(), &format!("undrain node {node}"))
-        .await
-        .map_err(suggest_list)?;
-    connection.print(&serde_json::json!({ "node": node }), |_| {
-        format!("Node {node} can take instances again.")
-    })
+    connection.change(&UNDRAIN, node, &(), &format!("undrain node {node}")).await.map_err(suggest_list)?;
+    connection.print(&serde_json::json!({ "node": node }), |_| format!("Node {node} can take instances again."))
 }
 
 fn roles(node: &Node) -> String {
@@ -165,13 +132,8 @@ fn row(entry: &NodeEntry) -> Vec<String> {
         node.description.name.clone(),
         variant_name(&node.state),
         roles(node),
-        node.description
-            .zone
-            .clone()
-            .unwrap_or_else(|| "-".to_owned()),
-        entry
-            .protocol
-            .map_or_else(|| "-".to_owned(), |release| release.to_string()),
+        node.description.zone.clone().unwrap_or_else(|| "-".to_owned()),
+        entry.protocol.map_or_else(|| "-".to_owned(), |release| release.to_string()),
         node.description.api.clone(),
     ]
 }
@@ -183,20 +145,14 @@ fn describe_isolation(isolation: &Isolation) -> String {
         Files::Copied => "own files (a copy for each instance)",
         Files::Layered => "own files (one copy for all instances, in layers)",
     };
-    let users = if isolation.has_users {
-        ", own users"
-    } else {
-        ""
-    };
-    let limits = isolation
-        .control_groups
-        .map_or_else(String::new, |version| {
-            let disk = match isolation.has_quotas {
-                true => "disk space limited by quotas",
-                false => "disk space checked at intervals",
-            };
-            format!(", limits by cgroups version {version}; {disk}")
-        });
+    let users = if isolation.has_users { ", own users" } else { "" };
+    let limits = isolation.control_groups.map_or_else(String::new, |version| {
+        let disk = match isolation.has_quotas {
+            true => "disk space limited by quotas",
+            false => "disk space checked at intervals",
+        };
+        format!(", limits by cgroups version {version}; {disk}")
+    });
     format!("{files}{users}{limits}")
 }
 
@@ -211,14 +167,7 @@ fn containers(versions: &[String]) -> [(&'static str, String); 5] {
     ]
     .map(|(name, ability)| {
         let is_supported = versions.iter().any(|version| version == ability.version());
-        (
-            name,
-            if is_supported {
-                "yes".to_owned()
-            } else {
-                format!("no: it needs {}", ability.needs())
-            },
-        )
+        (name, if is_supported { "yes".to_owned() } else { format!("no: it needs {}", ability.needs()) })
     })
 }
 
@@ -227,11 +176,7 @@ fn abilities(description: &common::node::NodeDescription) -> Vec<(&'static str, 
     let mut lines = Vec::new();
     let builds = description.builds;
     if !builds.is_default() {
-        let reserved = if builds.is_reserved {
-            ", and no instances"
-        } else {
-            ""
-        };
+        let reserved = if builds.is_reserved { ", and no instances" } else { "" };
         lines.push(("builds", format!("{} at once{reserved}", builds.at_once)));
     }
     for (plugin, versions) in &description.runtimes {
@@ -239,11 +184,7 @@ fn abilities(description: &common::node::NodeDescription) -> Vec<(&'static str, 
             lines.extend(containers(versions));
             continue;
         }
-        let installed: Vec<&str> = versions
-            .iter()
-            .map(String::as_str)
-            .filter(|version| *version != FETCHED)
-            .collect();
+        let installed: Vec<&str> = versions.iter().map(String::as_str).filter(|version| *version != FETCHED).collect();
         if !installed.is_empty() {
             lines.push(("runtime", format!("{plugin} {}", installed.join(" "))));
         }
@@ -280,20 +221,10 @@ fn detail(view: &NodeView) -> String {
         line("certificate", in_future(expires));
     }
     if let Some(load) = &view.load {
-        line(
-            "memory",
-            format!(
-                "{} of {} free",
-                ByteSize(load.memory_available),
-                ByteSize(load.memory_total)
-            ),
-        );
+        line("memory", format!("{} of {} free", ByteSize(load.memory_available), ByteSize(load.memory_total)));
         #[expect(clippy::cast_precision_loss, reason = "for people")]
         let load_average = load.load_milli as f64 / 1000.0;
-        line(
-            "cpu",
-            format!("load {load_average:.2} on {} cores", load.cpus),
-        );
+        line("cpu", format!("load {load_average:.2} on {} cores", load.cpus));
         line("disk", format!("{} free", ByteSize(load.disk_available)));
     }
     if let Some(isolation) = &view.isolation {
@@ -304,10 +235,7 @@ fn detail(view: &NodeView) -> String {
     }
     for data in &view.data {
         let (service, application) = (&data.service, &data.application);
-        line(
-            "only copy",
-            format!("{service} of {application} in {}", data.workspace),
-        );
+        line("only copy", format!("{service} of {application} in {}", data.workspace));
     }
     for (name, value) in abilities(description) {
         line(name, value);

@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use common::api::NoQuery;
 use common::api::notifications::{
-    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, LIST,
-    MailServerRequest, NewChannel, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
+    ADD, ChannelKind, ChannelScope, ChannelView, HEARTBEAT, HeartbeatRequest, LIST, MailServerRequest, NewChannel,
+    REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
 };
 use common::id::{ApplicationName, ChannelId, WorkspaceStub};
 use common::secret::Secret;
@@ -94,13 +94,8 @@ pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> CommandRe
         NotifyVerb::List => {
             let channels = client.get(&LIST, (), &NoQuery {}).await;
             // Only administrators may see it.
-            let heartbeat = client
-                .get(&HEARTBEAT, (), &NoQuery {})
-                .await
-                .ok()
-                .and_then(|one| one.receiver);
-            let heartbeat =
-                heartbeat.map(|host| format!("\nThe heartbeat calls {host} every minute."));
+            let heartbeat = client.get(&HEARTBEAT, (), &NoQuery {}).await.ok().and_then(|one| one.receiver);
+            let heartbeat = heartbeat.map(|host| format!("\nThe heartbeat calls {host} every minute."));
             output.result(&channels.map_err(connection.failed(LIST.action))?, |all| {
                 human(all) + &heartbeat.unwrap_or_default()
             })
@@ -108,23 +103,15 @@ pub(crate) async fn run(connection: &Connection, verb: &NotifyVerb) -> CommandRe
         NotifyVerb::Test { channel } => {
             let sent = client.change(&TEST, ChannelId(*channel), &(), None).await;
             sent.map_err(connection.failed(TEST.action))?;
-            output.result(&json!({ "tested": channel }), |_| {
-                "The receiver has accepted the message.".to_owned()
-            })
+            output.result(&json!({ "tested": channel }), |_| "The receiver has accepted the message.".to_owned())
         }
         NotifyVerb::Remove { channel } => {
-            connection
-                .change(&REMOVE, ChannelId(*channel), &(), REMOVE.action)
-                .await?;
-            output.result(&json!({ "removed": channel }), |_| {
-                format!("Removed channel {channel}.")
-            })
+            connection.change(&REMOVE, ChannelId(*channel), &(), REMOVE.action).await?;
+            output.result(&json!({ "removed": channel }), |_| format!("Removed channel {channel}."))
         }
         NotifyVerb::Heartbeat { off: true, .. } => set_heartbeat(connection, None).await,
         NotifyVerb::Heartbeat { url, off: false } => {
-            let url = url
-                .clone()
-                .map_or_else(|| Secrets::new(SET_HEARTBEAT.action).ask("URL"), Ok)?;
+            let url = url.clone().map_or_else(|| Secrets::new(SET_HEARTBEAT.action).ask("URL"), Ok)?;
             set_heartbeat(connection, Some(url)).await
         }
         NotifyVerb::MailServer(arguments) => set_mail_server(connection, arguments).await,
@@ -143,35 +130,22 @@ async fn add(connection: &Connection, arguments: &AddArguments) -> CommandResult
         }
         (_, None) => Secrets::new(ADD.action).ask("URL")?,
     };
-    let scope = match (
-        connection.application_id(arguments.app.as_ref()).await?,
-        &arguments.within,
-    ) {
+    let scope = match (connection.application_id(arguments.app.as_ref()).await?, &arguments.within) {
         (Some(application), _) => ChannelScope::Application(application),
         (None, Some(workspace)) => ChannelScope::Workspace(workspace.clone()),
         (None, None) if arguments.me => ChannelScope::User,
         (None, None) => ChannelScope::Cluster,
     };
-    let request = NewChannel {
-        kind: arguments.kind,
-        address,
-        scope,
-    };
+    let request = NewChannel { kind: arguments.kind, address, scope };
     let key = idempotency_key()?;
-    let added = connection
-        .client
-        .change(&ADD, (), &request, Some(&key))
-        .await;
+    let added = connection.client.change(&ADD, (), &request, Some(&key)).await;
     connection.print(&added.map_err(connection.failed(ADD.action))?, |channel| {
         let (id, scope_text) = (channel.id, describe_scope(channel));
         format!("Added channel {id}, for {scope_text}. `pm notify test {id}` sends a test message.")
     })
 }
 
-async fn set_mail_server(
-    connection: &Connection,
-    arguments: &MailServerArguments,
-) -> CommandResult {
+async fn set_mail_server(connection: &Connection, arguments: &MailServerArguments) -> CommandResult {
     let action = SET_MAIL_SERVER.action;
     let ask = |user: &String| Secrets::new(action).ask(&format!("Password of {user}"));
     let request = MailServerRequest {
@@ -180,9 +154,7 @@ async fn set_mail_server(
         user: arguments.user.clone(),
         password: arguments.user.as_ref().map(ask).transpose()?,
     };
-    connection
-        .change(&SET_MAIL_SERVER, (), &request, action)
-        .await?;
+    connection.change(&SET_MAIL_SERVER, (), &request, action).await?;
     connection.print(&json!({ "url": request.url }), |_| {
         "Saved. Add a receiver with `pm notify add email ADDRESS`.".to_owned()
     })
@@ -190,14 +162,7 @@ async fn set_mail_server(
 
 async fn set_heartbeat(connection: &Connection, url: Option<Secret>) -> CommandResult {
     let is_on = url.is_some();
-    connection
-        .change(
-            &SET_HEARTBEAT,
-            (),
-            &HeartbeatRequest { url },
-            SET_HEARTBEAT.action,
-        )
-        .await?;
+    connection.change(&SET_HEARTBEAT, (), &HeartbeatRequest { url }, SET_HEARTBEAT.action).await?;
     let text = if is_on {
         "The monitor has responded. The cluster calls it every minute: let it alert you after three minutes of silence."
     } else {
@@ -230,15 +195,9 @@ fn human(channels: &[ChannelView]) -> String {
             one.dropped.to_string(),
         ]
     });
-    let header = [
-        "CHANNEL", "KIND", "RECEIVER", "FOR", "ADDED BY", "WAITING", "DROPPED",
-    ];
-    let failures = channels.iter().filter_map(|one| {
-        Some(format!(
-            "channel {} fails: {}\n",
-            one.id,
-            printable(one.failure.as_ref()?)
-        ))
-    });
+    let header = ["CHANNEL", "KIND", "RECEIVER", "FOR", "ADDED BY", "WAITING", "DROPPED"];
+    let failures = channels
+        .iter()
+        .filter_map(|one| Some(format!("channel {} fails: {}\n", one.id, printable(one.failure.as_ref()?))));
     table(&header, rows) + &failures.collect::<String>()
 }

@@ -86,18 +86,12 @@ pub(crate) async fn run(connection: &Connection, verb: &OfferVerb) -> CommandRes
         OfferVerb::Check { offer } => {
             let checked = client.change(&CHECK, offer.clone(), &(), None).await;
             let checked = checked.map_err(connection.failed(format!("check `{offer}`")))?;
-            connection.print(&checked, |checked| {
-                format!(
-                    "The server works, and allows what is needed: {}.",
-                    checked.version
-                )
-            })
+            connection
+                .print(&checked, |checked| format!("The server works, and allows what is needed: {}.", checked.version))
         }
         OfferVerb::Remove { offer } => {
             let action = format!("remove the offer `{offer}`");
-            connection
-                .change(&REMOVE, offer.clone(), &(), &action)
-                .await?;
+            connection.change(&REMOVE, offer.clone(), &(), &action).await?;
             let empty = serde_json::json!({});
             connection.print(&empty, |_| format!("Removed the offer `{offer}`."))
         }
@@ -113,10 +107,7 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> CommandResu
     };
     let program = arguments.program.then_some(PROGRAM);
     let implied = program.or_else(|| arguments.path.as_ref().map(|_| FILESYSTEM));
-    let plugin = arguments
-        .plugin
-        .clone()
-        .or_else(|| PluginName::parse(implied?).ok());
+    let plugin = arguments.plugin.clone().or_else(|| PluginName::parse(implied?).ok());
     let offer = Offer {
         plugin: plugin.unwrap_or_else(|| name.clone()),
         hostname: arguments.host.clone().unwrap_or_default(),
@@ -128,14 +119,9 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> CommandResu
         workspaces: arguments.only.iter().cloned().collect(),
         is_moved: arguments.moved,
     };
-    connection
-        .change(&PUT, name.clone(), &offer, &action)
-        .await?;
+    connection.change(&PUT, name.clone(), &offer, &action).await?;
     // The offer is kept even if this fails, because the server may be started later.
-    let checked = connection
-        .client
-        .change(&CHECK, name.clone(), &(), None)
-        .await;
+    let checked = connection.client.change(&CHECK, name.clone(), &(), None).await;
     let checked = checked.map_err(connection.failed(format!("use the new offer `{name}`")))?;
     connection.print(&checked, |checked| {
         let detail = match &arguments.path {
@@ -148,8 +134,7 @@ async fn add(connection: &Connection, arguments: &OfferArguments) -> CommandResu
 
 fn describe(offers: &[OfferView]) -> String {
     if offers.is_empty() {
-        return "There are no offers; `pm service offer add` offers databases to applications."
-            .to_owned();
+        return "There are no offers; `pm service offer add` offers databases to applications.".to_owned();
     }
     let rows = offers.iter().map(|offer| {
         let workspaces: Vec<&str> = offer.workspaces.iter().map(|stub| stub.as_str()).collect();
@@ -165,8 +150,5 @@ fn describe(offers: &[OfferView]) -> String {
             offer.services.to_string(),
         ]
     });
-    table(
-        &["OFFER", "PLUGIN", "SERVER", "WORKSPACES", "SERVICES"],
-        rows,
-    )
+    table(&["OFFER", "PLUGIN", "SERVER", "WORKSPACES", "SERVICES"], rows)
 }

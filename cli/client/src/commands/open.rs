@@ -18,11 +18,7 @@ pub(crate) struct OpenArguments {
 /// Prints the application's first URL, and opens it if there is a browser.
 pub(crate) async fn run(connection: &Connection, arguments: &OpenArguments) -> CommandResult {
     let view = connection.application(&arguments.application).await?;
-    let Some(url) = view
-        .urls
-        .iter()
-        .find(|url| url.starts_with("http") && !url.contains('*'))
-    else {
+    let Some(url) = view.urls.iter().find(|url| url.starts_with("http") && !url.contains('*')) else {
         let action = format!("open `{}`", view.name);
         let next = format!("`pm status {}` shows what runs", typed_application(&view));
         return Err(CommandError::failed(action, "it has no web address").next(next));

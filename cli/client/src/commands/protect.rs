@@ -5,9 +5,7 @@ mod restore;
 use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
-use common::api::protection::{
-    Approvers, BEGIN, END, ProtectionView, ReturnRequest, SET_APPROVERS, VIEW, quoted,
-};
+use common::api::protection::{Approvers, BEGIN, END, ProtectionView, ReturnRequest, SET_APPROVERS, VIEW, quoted};
 use common::api::{ApplicationView, NoQuery};
 use common::id::ApplicationName;
 use common::user::UserName;
@@ -60,13 +58,9 @@ pub(crate) struct ProtectArguments {
 }
 
 pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -> CommandResult {
-    let approvers = Approvers {
-        approvers: arguments.approver.iter().cloned().collect(),
-    };
+    let approvers = Approvers { approvers: arguments.approver.iter().cloned().collect() };
     let Some(name) = &arguments.application else {
-        connection
-            .change(&SET_APPROVERS, (), &approvers, "change the approvers")
-            .await?;
+        connection.change(&SET_APPROVERS, (), &approvers, "change the approvers").await?;
         return connection.print(&approvers, |_| "Replaced the approvers.".to_owned());
     };
     let application = connection.application(name).await?;
@@ -79,33 +73,23 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
                 format!("restore `{name}`"),
                 format!("it has no point {number} from the last week"),
             );
-            error.next(format!(
-                "`pm protect {}` lists the points",
-                typed_application(&application)
-            ))
+            error.next(format!("`pm protect {}` lists the points", typed_application(&application)))
         };
         let restore = restore::Restore {
             connection,
             name,
             application: &application,
             point: point.ok_or_else(missing)?,
-            request: ReturnRequest {
-                point: number,
-                no_data: arguments.no_data,
-            },
+            request: ReturnRequest { point: number, no_data: arguments.no_data },
             is_confirmed: arguments.yes || arguments.dry_run,
             detaches: arguments.detach,
         };
         return restore.run().await;
     }
     if arguments.off {
-        connection
-            .change(&END, id, &(), &format!("end the protection of `{name}`"))
-            .await?;
+        connection.change(&END, id, &(), &format!("end the protection of `{name}`")).await?;
     } else if view.since.is_none() || !arguments.approver.is_empty() {
-        connection
-            .change(&BEGIN, id, &approvers, &format!("protect `{name}`"))
-            .await?;
+        connection.change(&BEGIN, id, &approvers, &format!("protect `{name}`")).await?;
     }
     view = connection.get(&VIEW, id, &action).await?;
     connection.print(&view, |view| match view.since {
@@ -115,15 +99,9 @@ pub(crate) async fn run(connection: &Connection, arguments: &ProtectArguments) -
 }
 
 /// The protection of an application, if it has one.
-pub(super) async fn find(
-    connection: &Connection,
-    application: &ApplicationView,
-) -> Option<ProtectionView> {
+pub(super) async fn find(connection: &Connection, application: &ApplicationView) -> Option<ProtectionView> {
     // An older cluster has no such endpoint, and the rest of the status matters more than this part.
-    let view = connection
-        .client
-        .get(&VIEW, application.id, &NoQuery {})
-        .await;
+    let view = connection.client.get(&VIEW, application.id, &NoQuery {}).await;
     view.ok().filter(|view| view.since.is_some())
 }
 
@@ -134,53 +112,31 @@ pub(super) fn status(application: &ApplicationView, view: &ProtectionView) -> St
 
 fn describe(application: &ApplicationView, view: &ProtectionView, points: usize) -> String {
     let approvers: Vec<&str> = view.approvers.iter().map(UserName::as_str).collect();
-    let mut text = format!(
-        "`{}` is protected. Its approvers: {}.\n",
-        application.name,
-        approvers.join(", ")
-    );
+    let mut text = format!("`{}` is protected. Its approvers: {}.\n", application.name, approvers.join(", "));
     if !view.uncovered.is_empty() {
-        text += &format!(
-            "Points lack {}, for want of backups.\n",
-            quoted(&view.uncovered)
-        );
+        text += &format!("Points lack {}, for want of backups.\n", quoted(&view.uncovered));
     }
     for service in &application.services {
         if let Some(owner) = &service.of {
-            text += &format!(
-                "`{}` belongs to `{owner}`, and is protected only if `{owner}` is.\n",
-                service.name
-            );
+            text += &format!("`{}` belongs to `{owner}`, and is protected only if `{owner}` is.\n", service.name);
         }
     }
-    for request in view
-        .requests
-        .iter()
-        .filter(|request| request.approved_by.is_none())
-    {
-        text += &format!(
-            "{} wants to {}: {}\n",
-            request.by, request.action, request.url
-        );
+    for request in view.requests.iter().filter(|request| request.approved_by.is_none()) {
+        text += &format!("{} wants to {}: {}\n", request.by, request.action, request.url);
     }
     if view.points.is_empty() {
         return text;
     }
-    let rows = view.points.iter().rev().take(points).map(|point| {
-        vec![
-            point.number.to_string(),
-            ago(point.at),
-            point.to_string(),
-            point.before.join("; "),
-        ]
-    });
+    let rows = view
+        .points
+        .iter()
+        .rev()
+        .take(points)
+        .map(|point| vec![point.number.to_string(), ago(point.at), point.to_string(), point.before.join("; ")]);
     text += &table(&["POINT", "WHEN", "HAS", "WHAT CAME AFTER IT"], rows);
     let typed = typed_application(application);
     if view.points.len() > points {
-        text += &format!(
-            "`pm protect {typed}` lists all {} points.\n",
-            view.points.len()
-        );
+        text += &format!("`pm protect {typed}` lists all {} points.\n", view.points.len());
     }
     text + &format!("`pm protect {typed} --restore POINT` returns to one.\n")
 }

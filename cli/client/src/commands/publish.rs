@@ -51,39 +51,22 @@ pub(crate) async fn run(arguments: &PublishArguments, global: &GlobalArguments) 
 async fn publish(arguments: &PublishArguments, global: &GlobalArguments) -> CommandResult {
     let (name, to) = (&arguments.application, &arguments.to);
     let origin = &Connection::to_workspace(global).await?;
-    let destination = &Connection::open(&GlobalArguments {
-        workspace: to.clone(),
-        ..global.clone()
-    })?;
+    let destination = &Connection::open(&GlobalArguments { workspace: to.clone(), ..global.clone() })?;
     let action = format!("publish `{name}` in workspace `{to}`");
     destination.check_workspace().await?;
     let source = origin.application(name).await?;
-    let request = PublishRequest {
-        workspace: to.clone(),
-    };
-    let has_data = source
-        .services
-        .iter()
-        .any(|one| one.is_used && one.plugin.as_str() != PARAMETERS)
-        || destination
-            .application_if_any(name.as_str())
-            .await?
-            .is_some_and(|one| one.current.is_some());
+    let request = PublishRequest { workspace: to.clone() };
+    let has_data = source.services.iter().any(|one| one.is_used && one.plugin.as_str() != PARAMETERS)
+        || destination.application_if_any(name.as_str()).await?.is_some_and(|one| one.current.is_some());
     let send = async || {
-        let dry_run = origin
-            .compare(&PUBLISH, source.id, &request, &action)
-            .await?
-            .unwrap_or_default();
+        let dry_run = origin.compare(&PUBLISH, source.id, &request, &action).await?.unwrap_or_default();
         origin.show_comparison(&dry_run)?;
         let comparison = dry_run.comparison;
         // Unlike other changes, copying or replacing data stops scripts too.
         if origin.review.asks
-            && (has_data
-                || std::io::stdin().is_terminal()
-                    && comparison.iter().any(Difference::needs_consent))
+            && (has_data || std::io::stdin().is_terminal() && comparison.iter().any(Difference::needs_consent))
         {
-            let yes_command =
-                command_with_yes(&format!("app publish {name} --to {to}"), &source.workspace);
+            let yes_command = command_with_yes(&format!("app publish {name} --to {to}"), &source.workspace);
             confirm::ask(
                 "Publishing interrupts the application, or leaves or replaces data.",
                 to.as_str(),

@@ -45,63 +45,42 @@ fn host(text: &str) -> Result<String, &'static str> {
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &RegistryVerb) -> CommandResult {
-    let (client, output, workspace) = (
-        &connection.client,
-        connection.output,
-        connection.workspace.clone(),
-    );
+    let (client, output, workspace) = (&connection.client, connection.output, connection.workspace.clone());
     match verb {
-        RegistryVerb::Add {
-            registry,
-            username,
-            mirror,
-        } => {
-            let password = username
-                .as_ref()
-                .map(|_| Secrets::new(ADD.action).read_multiline("Password or token"))
-                .transpose()?;
+        RegistryVerb::Add { registry, username, mirror } => {
+            let password =
+                username.as_ref().map(|_| Secrets::new(ADD.action).read_multiline("Password or token")).transpose()?;
             let request = NewRegistry {
                 registry: registry.clone(),
                 mirror: mirror.clone(),
                 username: username.clone(),
-                password: password.map(|password| {
-                    Secret::new(password.reveal().trim_end_matches(['\r', '\n']).to_owned())
-                }),
+                password: password
+                    .map(|password| Secret::new(password.reveal().trim_end_matches(['\r', '\n']).to_owned())),
             };
-            let added = client
-                .change(&ADD, workspace, &request, Some(&idempotency_key()?))
-                .await;
+            let added = client.change(&ADD, workspace, &request, Some(&idempotency_key()?)).await;
             output.result(&added.map_err(connection.failed(ADD.action))?, |_| {
                 format!("Added {registry} to workspace `{}`.", connection.workspace)
             })
         }
         RegistryVerb::List => {
             let listed = client.get(&LIST, workspace, &NoQuery {}).await;
-            output.result(&listed.map_err(connection.failed(LIST.action))?, |all| {
-                human(all)
-            })
+            output.result(&listed.map_err(connection.failed(LIST.action))?, |all| human(all))
         }
         RegistryVerb::Remove { registry } => {
-            connection
-                .change(&REMOVE, (workspace, registry.clone()), &(), REMOVE.action)
-                .await?;
-            output.result(&json!({ "removed": registry }), |_| {
-                format!("Removed {registry}.")
-            })
+            connection.change(&REMOVE, (workspace, registry.clone()), &(), REMOVE.action).await?;
+            output.result(&json!({ "removed": registry }), |_| format!("Removed {registry}."))
         }
     }
 }
 
 fn human(all: &[RegistryView]) -> String {
     if all.is_empty() {
-        return "There are no registries: public images need none, and `pm workspace registry add` adds a private one.".to_owned();
+        return "There are no registries: public images need none, and `pm workspace registry add` adds a private one."
+            .to_owned();
     }
-    let rows = all.iter().cloned().map(|one| {
-        vec![
-            one.registry,
-            one.username.unwrap_or_default(),
-            one.mirror.unwrap_or_default(),
-        ]
-    });
+    let rows = all
+        .iter()
+        .cloned()
+        .map(|one| vec![one.registry, one.username.unwrap_or_default(), one.mirror.unwrap_or_default()]);
     table(&["REGISTRY", "USER", "MIRROR"], rows)
 }

@@ -64,16 +64,11 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> CommandR
         ReleaseVerb::List { application } => {
             let view = connection.application(application).await?;
             connection.print(&view.versions, |versions| {
-                let header = [
-                    "RELEASE", "CURRENT", "CODE", "CHANGE", "CREATED", "BY", "STATE", "RUNNING",
-                ];
+                let header = ["RELEASE", "CURRENT", "CODE", "CHANGE", "CREATED", "BY", "STATE", "RUNNING"];
                 table(&header, versions.iter().map(row))
             })
         }
-        ReleaseVerb::Show {
-            application,
-            release,
-        } => show(connection, application, *release).await,
+        ReleaseVerb::Show { application, release } => show(connection, application, *release).await,
         ReleaseVerb::Promote(arguments) => promote::run(connection, arguments).await,
         ReleaseVerb::Start(target) => act(connection, target, VersionAction::Start).await,
         ReleaseVerb::Stop(target) => act(connection, target, VersionAction::Stop).await,
@@ -82,17 +77,11 @@ pub(crate) async fn run(connection: &Connection, verb: &ReleaseVerb) -> CommandR
     }
 }
 
-async fn act(
-    connection: &Connection,
-    target: &ReleaseTarget,
-    step: VersionAction,
-) -> CommandResult {
+async fn act(connection: &Connection, target: &ReleaseTarget, step: VersionAction) -> CommandResult {
     let (name, release) = (&target.application, target.release);
     let path = (connection.application(name).await?.id, release, step);
     let action = format!("{} release {release} of `{name}`", variant_name(&step));
-    let started = connection
-        .change(&ACT_ON_VERSION, path, &(), &action)
-        .await?;
+    let started = connection.change(&ACT_ON_VERSION, path, &(), &action).await?;
     finish(connection, &started, &action, target.detach).await
 }
 
@@ -104,11 +93,7 @@ struct Release<'a> {
     settings: Vec<SettingView>,
 }
 
-async fn show(
-    connection: &Connection,
-    name: &ApplicationName,
-    release: Option<VersionNumber>,
-) -> CommandResult {
+async fn show(connection: &Connection, name: &ApplicationName, release: Option<VersionNumber>) -> CommandResult {
     let view = connection.application(name).await?;
     let wanted = release.or(view.current);
     let mut versions = view.versions.iter();
@@ -117,10 +102,7 @@ async fn show(
         let reason = "there is no such release; `pm release list` lists the ones that are kept";
         return Err(CommandError::failed(action, reason));
     };
-    let filter = SettingFilter {
-        release: wanted,
-        inherited: None,
-    };
+    let filter = SettingFilter { release: wanted, inherited: None };
     let settings = env::list(connection, name, &filter).await?;
     let release = Release { version, settings };
     connection.print(&release, |release| {

@@ -7,9 +7,7 @@ mod previews;
 use std::time::Duration;
 
 use clap::Subcommand;
-use common::api::repositories::{
-    DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RENEW, RepositoryView, VIEW,
-};
+use common::api::repositories::{DISCONNECT, FETCH, FetchView, MAIN_BRANCH, RENEW, RepositoryView, VIEW};
 use common::id::{ApplicationId, ApplicationName, JobId};
 use common::repository::{FetchError, Keys};
 use common::time::Timestamp;
@@ -64,20 +62,14 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
     match verb {
         RepositoryVerb::Remote(_) => unreachable!("it is dispatched without a connection"),
         RepositoryVerb::Connect(arguments) => connect::run(connection, arguments).await,
-        RepositoryVerb::Credentials {
-            application,
-            credentials,
-        } => renew(connection, application, credentials).await,
+        RepositoryVerb::Credentials { application, credentials } => renew(connection, application, credentials).await,
         RepositoryVerb::Previews(arguments) => previews::run(connection, arguments).await,
         RepositoryVerb::Show { application } => {
             let id = connection.application(application).await?.id;
             let view = view(connection, id, application).await?;
             connection.print(&view, describe)
         }
-        RepositoryVerb::Fetch {
-            application,
-            detach,
-        } => {
+        RepositoryVerb::Fetch { application, detach } => {
             let id = connection.application(application).await?.id;
             fetch(connection, id, application, *detach).await
         }
@@ -94,11 +86,7 @@ pub(crate) async fn run(connection: &Connection, verb: &RepositoryVerb) -> Comma
     }
 }
 
-async fn renew(
-    connection: &Connection,
-    name: &ApplicationName,
-    arguments: &keys::KeyArguments,
-) -> CommandResult {
+async fn renew(connection: &Connection, name: &ApplicationName, arguments: &keys::KeyArguments) -> CommandResult {
     let action = format!("renew the credentials for the repository of `{name}`");
     let id = connection.application(name).await?.id;
     let url = view(connection, id, name).await?.url;
@@ -115,14 +103,8 @@ async fn renew(
     })
 }
 
-async fn view(
-    connection: &Connection,
-    id: ApplicationId,
-    name: &ApplicationName,
-) -> CommandResult<RepositoryView> {
-    connection
-        .get(&VIEW, id, &format!("show the repository of `{name}`"))
-        .await
+async fn view(connection: &Connection, id: ApplicationId, name: &ApplicationName) -> CommandResult<RepositoryView> {
+    connection.get(&VIEW, id, &format!("show the repository of `{name}`")).await
 }
 
 fn describe(view: &RepositoryView) -> String {
@@ -133,23 +115,13 @@ fn describe(view: &RepositoryView) -> String {
         if view.has_previews { "yes" } else { "no" },
         view.hook
     );
-    for (name, path) in [
-        ("directory", &view.folder.directory),
-        ("manifest", &view.folder.manifest),
-    ] {
+    for (name, path) in [("directory", &view.folder.directory), ("manifest", &view.folder.manifest)] {
         text.extend(path.iter().map(|path| format!("{name:<15}{path}\n")));
     }
-    for (name, is_on) in [
-        ("polls", view.polls),
-        ("checks first", view.waits_for_checks),
-    ] {
+    for (name, is_on) in [("polls", view.polls), ("checks first", view.waits_for_checks)] {
         text += &format!("{name:<15}{}\n", if is_on { "yes" } else { "no" });
     }
-    text.extend(
-        view.not_live
-            .iter()
-            .map(|reason| format!("not live       {reason}\n")),
-    );
+    text.extend(view.not_live.iter().map(|reason| format!("not live       {reason}\n")));
     for waiting in &view.waiting {
         text += &format!("under way      {waiting}\n");
     }
@@ -157,24 +129,13 @@ fn describe(view: &RepositoryView) -> String {
         return text;
     }
     let rows = view.fetches.iter().rev().map(|fetch| {
-        let FetchView {
-            source,
-            ended,
-            fetched,
-            ..
-        } = fetch;
+        let FetchView { source, ended, fetched, .. } = fetch;
         let version = fetched.version.map(|version| format!("release {version}"));
-        let failure = fetch
-            .error()
-            .and_then(|error| error.why.lines().next().map(str::to_owned));
+        let failure = fetch.error().and_then(|error| error.why.lines().next().map(str::to_owned));
         vec![
             source.clone(),
             ago(*ended),
-            fetched
-                .revision
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            fetched.revision.as_ref().map(ToString::to_string).unwrap_or_default(),
             failure.or(version).unwrap_or_default(),
             fetched.url.clone().unwrap_or_default(),
         ]
@@ -194,20 +155,13 @@ fn command_error(fetch: FetchError, action: &str) -> CommandError {
 }
 
 /// Deploys the newest commit, and shows the progress.
-async fn fetch(
-    connection: &Connection,
-    id: ApplicationId,
-    name: &ApplicationName,
-    is_detached: bool,
-) -> CommandResult {
+async fn fetch(connection: &Connection, id: ApplicationId, name: &ApplicationName, is_detached: bool) -> CommandResult {
     let action = format!("deploy `{name}` from its repository");
     let before = last(&view(connection, id, name).await?).map(|one| one.ended);
     connection.change(&FETCH, id, &(), &action).await?;
     if is_detached {
-        let line = format!(
-            "`pm repository show {}` shows the result.",
-            with_workspace(name.as_str(), &connection.workspace)
-        );
+        let line =
+            format!("`pm repository show {}` shows the result.", with_workspace(name.as_str(), &connection.workspace));
         connection.inform(&line);
         return Ok(());
     }
@@ -260,12 +214,7 @@ async fn outcome(
         if let Some(outcome) = last(&view).filter(|one| is_done && Some(one.ended) > before) {
             return Ok(outcome.clone());
         }
-        let job = connection
-            .client
-            .application(id)
-            .await
-            .ok()
-            .and_then(|one| one.job);
+        let job = connection.client.application(id).await.ok().and_then(|one| one.job);
         if let Some(job) = job.filter(|job| Some(*job) != shown) {
             shown = Some(job);
             // The outcome has the reason for a failure.

@@ -38,25 +38,12 @@ pub(crate) async fn start(connection: &Connection, arguments: &RestartArguments)
 
 async fn act(
     connection: &Connection,
-    RestartArguments {
-        application: name,
-        detach,
-    }: &RestartArguments,
+    RestartArguments { application: name, detach }: &RestartArguments,
     endpoint: &Endpoint<ApplicationId, NoQuery, (), Json<JobStarted>>,
     verb: &str,
 ) -> CommandResult {
     let application = connection.application(name).await?;
     let action = format!("{verb} `{}`", application.name);
-    let send = async || {
-        connection
-            .change(endpoint, application.id, &(), &action)
-            .await
-    };
-    finish(
-        connection,
-        &when_idle(connection, name, send).await?,
-        &action,
-        *detach,
-    )
-    .await
+    let send = async || connection.change(endpoint, application.id, &(), &action).await;
+    finish(connection, &when_idle(connection, name, send).await?, &action, *detach).await
 }

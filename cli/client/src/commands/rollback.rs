@@ -38,24 +38,13 @@ pub(crate) async fn run(connection: &Connection, arguments: &RollbackArguments) 
     let action = format!("roll `{}` back", application.name);
     let send = async || match arguments.release.or(arguments.to) {
         release if arguments.code_only => {
-            connection
-                .change(
-                    &ROLL_BACK_CODE,
-                    application.id,
-                    &CodeRollback { release },
-                    &action,
-                )
-                .await
+            connection.change(&ROLL_BACK_CODE, application.id, &CodeRollback { release }, &action).await
         }
         Some(release) => {
             let path = (application.id, release, VersionAction::Promote);
             connection.change(&ACT_ON_VERSION, path, &(), &action).await
         }
-        None => {
-            connection
-                .change(&ROLLBACK, application.id, &(), &action)
-                .await
-        }
+        None => connection.change(&ROLLBACK, application.id, &(), &action).await,
     };
     let started = when_idle(connection, name, send).await?;
     finish(connection, &started, &action, detach).await

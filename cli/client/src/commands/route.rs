@@ -34,17 +34,9 @@ fn human(routes: &RoutingTable) -> String {
         return "There are no routes.".to_owned();
     }
     let rows = routes.routes.iter().flat_map(|(host, route)| {
-        let paths = route
-            .paths
-            .iter()
-            .map(move |(path, route)| row(&format!("{host}{path}"), route));
-        let weighted = route
-            .weighted
-            .iter()
-            .map(move |one| row(&format!("{host} ({}%)", one.percent), &one.route));
-        std::iter::once(row(host, route))
-            .chain(paths)
-            .chain(weighted)
+        let paths = route.paths.iter().map(move |(path, route)| row(&format!("{host}{path}"), route));
+        let weighted = route.weighted.iter().map(move |one| row(&format!("{host} ({}%)", one.percent), &one.route));
+        std::iter::once(row(host, route)).chain(paths).chain(weighted)
     });
     table(&["HOSTNAME", "APPLICATION", "TYPE", "INSTANCES"], rows)
 }
@@ -53,12 +45,7 @@ fn row(host: &str, route: &Route) -> Vec<String> {
     let mut backends: Vec<String> = route
         .backends
         .iter()
-        .map(|backend| {
-            format!(
-                "{} (release {}, {})",
-                backend.instance, backend.version, backend.address
-            )
-        })
+        .map(|backend| format!("{} (release {}, {})", backend.instance, backend.version, backend.address))
         .collect();
     if route.hold {
         backends.push("requests wait".to_owned());

@@ -24,15 +24,10 @@ async fn apply(
             let action = format!("change the rules of `{name}`");
             connection.change(&CHANGE, id, change, &action).await?
         }
-        None => {
-            connection
-                .get(&VIEW, id, &format!("read the rules of `{name}`"))
-                .await?
-        }
+        None => connection.get(&VIEW, id, &format!("read the rules of `{name}`")).await?,
     };
     if rules.is_pending {
-        connection
-            .inform("warning: a router has not confirmed the change yet: see `pm cluster status`");
+        connection.inform("warning: a router has not confirmed the change yet: see `pm cluster status`");
     }
     connection.print(&rules, describe)
 }
@@ -46,8 +41,5 @@ fn format_list(all: &[impl ToString], empty: &str) -> String {
     if all.is_empty() {
         return empty.to_owned();
     }
-    all.iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(", ")
+    all.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

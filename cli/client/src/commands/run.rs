@@ -73,26 +73,15 @@ const QUEUED_CHUNKS: usize = 16;
 pub(crate) async fn run(connection: &Connection, arguments: &RunArguments) -> CommandResult {
     let name = &arguments.application;
     let application = connection.application(name).await?;
-    let RunArguments {
-        instance_type,
-        command,
-        ..
-    } = arguments;
+    let RunArguments { instance_type, command, .. } = arguments;
     let action = format!("run `{}` in `{name}`", command[0]);
     if matches!(&command[..], [line] if line.contains(' ')) {
-        connection.inform(
-            "notice: no shell reads this command; for pipes and variables, write `-- sh -c '…'`",
-        );
+        connection.inform("notice: no shell reads this command; for pipes and variables, write `-- sh -c '…'`");
     }
     if arguments.detach {
-        let wanted = StartRun {
-            command: command.clone(),
-            instance_type: instance_type.clone(),
-            release: arguments.release,
-        };
-        let started = connection
-            .change(&START, application.id, &wanted, &action)
-            .await?;
+        let wanted =
+            StartRun { command: command.clone(), instance_type: instance_type.clone(), release: arguments.release };
+        let started = connection.change(&START, application.id, &wanted, &action).await?;
         return finish(connection, &started, &action, true).await;
     }
     let request = RunRequest {
@@ -133,48 +122,31 @@ pub(crate) async fn exec(connection: &Connection, arguments: &ExecArguments) -> 
 }
 
 /// Finds the application of an instance, in any workspace.
-async fn application_of(
-    connection: &Connection,
-    instance: InstanceId,
-) -> CommandResult<ApplicationId> {
+async fn application_of(connection: &Connection, instance: InstanceId) -> CommandResult<ApplicationId> {
     let action = format!("find instance {instance}");
     let applications = connection.client.applications(None, None).await;
     let applications = applications.map_err(connection.failed(action.clone()))?;
     let has_instance = |view: &&ApplicationView| {
         let types = view.versions.iter().flat_map(|one| &one.instance_types);
-        types
-            .flat_map(|one| &one.instances)
-            .any(|one| one.id == instance)
+        types.flat_map(|one| &one.instances).any(|one| one.id == instance)
     };
     let Some(application) = applications.iter().find(has_instance) else {
-        let reason =
-            "there is no such instance, or you may not see it; `pm status APP` lists the instances";
+        let reason = "there is no such instance, or you may not see it; `pm status APP` lists the instances";
         return Err(CommandError::failed(action, reason));
     };
     Ok(application.id)
 }
 
 /// Chooses an instance of the current release that has a process, preferably one that has passed its start check.
-fn running_instance(
-    application: &ApplicationView,
-    wanted: Option<&InstanceTypeName>,
-) -> Result<InstanceId, String> {
+fn running_instance(application: &ApplicationView, wanted: Option<&InstanceTypeName>) -> Result<InstanceId, String> {
     let name = &application.name;
     let Some(current) = application.versions.iter().find(|one| one.is_current) else {
-        return Err(format!(
-            "it has no current release; `pm why {name}` explains why"
-        ));
+        return Err(format!("it has no current release; `pm why {name}` explains why"));
     };
     let types = &current.instance_types;
-    let Some(instance_type) = types
-        .iter()
-        .find(|one| wanted.is_none_or(|wanted| one.name == *wanted))
-    else {
+    let Some(instance_type) = types.iter().find(|one| wanted.is_none_or(|wanted| one.name == *wanted)) else {
         let names: Vec<&str> = types.iter().map(|one| one.name.as_str()).collect();
-        return Err(format!(
-            "it has no such instance type, only `{}`",
-            names.join("`, `")
-        ));
+        return Err(format!("it has no such instance type, only `{}`", names.join("`, `")));
     };
     let type_name = &instance_type.name;
     instance_type
@@ -189,10 +161,7 @@ fn running_instance(
 /// The user's terminal, unless input or output is redirected.
 pub(crate) fn terminal() -> Option<Terminal> {
     let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
-    has_terminal.then(|| Terminal {
-        kind: std::env::var("TERM").unwrap_or_else(|_| "dumb".to_owned()),
-        size: size(),
-    })
+    has_terminal.then(|| Terminal { kind: std::env::var("TERM").unwrap_or_else(|_| "dumb".to_owned()), size: size() })
 }
 
 /// Runs a command with the input and output of this process, and returns its outcome.
@@ -203,32 +172,20 @@ pub(crate) async fn run_attached(
     action: String,
 ) -> CommandResult {
     let has_terminal = request.terminal.is_some();
-    let request = serde_json::to_vec(&request)
-        .map_err(|error| CommandError::failed(&action, error.to_string()))?;
+    let request = serde_json::to_vec(&request).map_err(|error| CommandError::failed(&action, error.to_string()))?;
     let (sender, frames) = mpsc::channel(QUEUED_CHUNKS);
     let begin = frame(FrameKind::Begin, &request).into();
     sender.send(begin).await.unwrap_or_default();
-    let frames = stream::unfold(frames, |mut frames| async move {
-        Some((Ok(frames.recv().await?), frames))
-    });
-    let output = connection
-        .client
-        .stream(&RUN, application, Some(frames.boxed()))
-        .await
-        .map_err(connection.failed(&action))?;
+    let frames = stream::unfold(frames, |mut frames| async move { Some((Ok(frames.recv().await?), frames)) });
+    let output =
+        connection.client.stream(&RUN, application, Some(frames.boxed())).await.map_err(connection.failed(&action))?;
     let raw = has_terminal.then(RawMode::enable).flatten();
     forward_input(sender, has_terminal);
     let end = show(output, connection, &action).await;
     drop(raw);
     match end? {
-        RunEnd {
-            code: Some(0),
-            message: None,
-        } => Ok(()),
-        RunEnd {
-            code: Some(exit_code),
-            message: None,
-        } => Err(CommandError::silent_exit(exit_code)),
+        RunEnd { code: Some(0), message: None } => Ok(()),
+        RunEnd { code: Some(exit_code), message: None } => Err(CommandError::silent_exit(exit_code)),
         RunEnd { message, .. } => {
             let reason = message.unwrap_or_else(|| "the command did not start".to_owned());
             Err(CommandError::failed(action, reason))
@@ -263,11 +220,7 @@ fn forward_input(sender: mpsc::Sender<Bytes>, has_terminal: bool) {
                 None => std::future::pending().await,
             };
             let size = serde_json::to_vec(&size()).unwrap_or_default();
-            if sender
-                .send(frame(FrameKind::Size, &size).into())
-                .await
-                .is_err()
-            {
+            if sender.send(frame(FrameKind::Size, &size).into()).await.is_err() {
                 break;
             }
         }
@@ -284,10 +237,7 @@ async fn show(
     let stream_error = |reason: &str| CommandError::failed(action, reason);
     while let Some(chunk) = output.next().await {
         frames.push(&chunk.map_err(connection.failed(action))?);
-        while let Some((kind, content)) = frames
-            .next_frame()
-            .map_err(|error| stream_error(&error.to_string()))?
-        {
+        while let Some((kind, content)) = frames.next_frame().map_err(|error| stream_error(&error.to_string()))? {
             let written = match kind {
                 FrameKind::Output => {
                     let mut stdout = io::stdout().lock();
@@ -295,40 +245,26 @@ async fn show(
                 }
                 FrameKind::Errors => io::stderr().lock().write_all(&content),
                 FrameKind::End => {
-                    return serde_json::from_slice(&content)
-                        .map_err(|error| stream_error(&error.to_string()));
+                    return serde_json::from_slice(&content).map_err(|error| stream_error(&error.to_string()));
                 }
-                FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {
-                    Ok(())
-                }
+                FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => Ok(()),
             };
             if let Err(error) = written {
                 // The reader closed stdout, as `head -1` does, so the command ends too.
                 let is_closed = error.kind() == io::ErrorKind::BrokenPipe;
                 return match is_closed {
-                    true => Ok(RunEnd {
-                        code: Some(141),
-                        message: None,
-                    }),
+                    true => Ok(RunEnd { code: Some(141), message: None }),
                     false => Err(CommandError::file(action, &error)),
                 };
             }
         }
     }
-    Err(stream_error(
-        "the connection to the node was lost, which ended the command",
-    ))
+    Err(stream_error("the connection to the node was lost, which ended the command"))
 }
 
 fn size() -> TerminalSize {
     let size = rustix::termios::tcgetwinsize(io::stdout());
-    size.map_or_else(
-        |_| TerminalSize::default(),
-        |size| TerminalSize {
-            rows: size.ws_row,
-            columns: size.ws_col,
-        },
-    )
+    size.map_or_else(|_| TerminalSize::default(), |size| TerminalSize { rows: size.ws_row, columns: size.ws_col })
 }
 
 /// The terminal in raw mode, which passes on every key. Dropping this restores it.

@@ -40,35 +40,21 @@ pub(crate) async fn run(connection: &Connection, verb: &RuntimeVerb) -> CommandR
 
 /// Installs on all nodes with a heart at once. A failure on one does not stop the others.
 async fn add(connection: &Connection, software: &[&Software]) -> CommandResult {
-    let request = InstallRequest {
-        names: software.iter().map(|one| one.name().to_owned()).collect(),
-    };
+    let request = InstallRequest { names: software.iter().map(|one| one.name().to_owned()).collect() };
     let names = request.names.join(" ");
     let mut nodes = connection.nodes(INSTALL.action).await?;
     nodes.retain(|node| node.description.roles.contains(&Role::Heart));
     connection.progress.spin(&format!("installing {names} …"));
-    let results = join_all(
-        nodes
-            .iter()
-            .map(|node| add_to(connection, node.id, &request, software)),
-    )
-    .await;
+    let results = join_all(nodes.iter().map(|node| add_to(connection, node.id, &request, software))).await;
     connection.progress.clear();
-    let failures = nodes.iter().zip(&results).filter_map(|(node, result)| {
-        Some(format!(
-            "node {}: {}",
-            node.id,
-            result.as_ref().err()?.reason
-        ))
-    });
+    let failures = nodes
+        .iter()
+        .zip(&results)
+        .filter_map(|(node, result)| Some(format!("node {}: {}", node.id, result.as_ref().err()?.reason)));
     let failures: Vec<String> = failures.collect();
     if let Some(Err(first)) = results.iter().find(|result| result.is_err()) {
-        return Err(CommandError::new(
-            &first.code,
-            format!("install {names} on all nodes"),
-            failures.join("\n"),
-        )
-        .next("fix that, and run this command again"));
+        return Err(CommandError::new(&first.code, format!("install {names} on all nodes"), failures.join("\n"))
+            .next("fix that, and run this command again"));
     }
     connection.print(&request, |_| format!("All nodes have {names}."))
 }
@@ -82,30 +68,18 @@ async fn add_to(
     let (mut ticker, mut installation) = (host::ticker(POLL_INTERVAL), Installation::default());
     while !installation.is_finished {
         ticker.tick().await;
-        installation = connection
-            .change(&INSTALL, node, request, INSTALL.action)
-            .await?;
+        installation = connection.change(&INSTALL, node, request, INSTALL.action).await?;
     }
     if let Some(reason) = installation.failure {
         return Err(CommandError::failed(INSTALL.action, reason));
     }
     if !installation.packages.is_empty() {
-        connection.inform(&format!(
-            "node {node}: installed {}",
-            installation.packages.join(" ")
-        ));
+        connection.inform(&format!("node {node}: installed {}", installation.packages.join(" ")));
     }
     let deadline = Instant::now() + OFFER_TIMEOUT;
     while ticker.tick().await < deadline {
-        let view = connection
-            .client
-            .node(node)
-            .await
-            .map_err(connection.failed(INSTALL.action))?;
-        if software
-            .iter()
-            .all(|one| one.is_ready_on(&view.node.description))
-        {
+        let view = connection.client.node(node).await.map_err(connection.failed(INSTALL.action))?;
+        if software.iter().all(|one| one.is_ready_on(&view.node.description)) {
             return Ok(());
         }
     }
@@ -121,9 +95,7 @@ async fn list(connection: &Connection) -> CommandResult {
         if runtimes.is_empty() {
             return "No node can take instances: `pm node list` shows why.".to_owned();
         }
-        let shown = runtimes
-            .iter()
-            .filter(|runtime| is_shown(runtime, runtimes));
+        let shown = runtimes.iter().filter(|runtime| is_shown(runtime, runtimes));
         table(&["RUNTIME", "VERSION", "NODES"], shown.map(row))
     })
 }
@@ -132,18 +104,12 @@ async fn list(connection: &Connection) -> CommandResult {
 fn is_shown(runtime: &RuntimeView, all: &[RuntimeView]) -> bool {
     let start = format!("{}.", runtime.version);
     !all.iter().any(|other| {
-        other.plugin == runtime.plugin
-            && other.nodes == runtime.nodes
-            && other.version.starts_with(&start)
+        other.plugin == runtime.plugin && other.nodes == runtime.nodes && other.version.starts_with(&start)
     })
 }
 
 fn row(runtime: &RuntimeView) -> Vec<String> {
-    vec![
-        runtime.plugin.clone(),
-        runtime.version.clone(),
-        runtime.nodes.to_string(),
-    ]
+    vec![runtime.plugin.clone(), runtime.version.clone(), runtime.nodes.to_string()]
 }
 
 #[cfg(test)]

@@ -43,12 +43,8 @@ impl std::str::FromStr for Quantity {
             return Err("expected TYPE=N, such as web=3".to_owned());
         };
         Ok(Self {
-            instance_type: instance_type
-                .parse()
-                .map_err(|error: common::id::NameError| error.to_string())?,
-            quantity: quantity
-                .parse()
-                .map_err(|_| format!("`{quantity}` is not a number of instances"))?,
+            instance_type: instance_type.parse().map_err(|error: common::id::NameError| error.to_string())?,
+            quantity: quantity.parse().map_err(|_| format!("`{quantity}` is not a number of instances"))?,
         })
     }
 }
@@ -71,15 +67,10 @@ pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> 
         .map(|quantity| format!("{}={}", quantity.instance_type, quantity.quantity))
         .collect();
     let action = format!("scale `{}` to {}", application.name, wanted.join(" "));
-    let quantities: BTreeMap<InstanceTypeName, u32> = arguments
-        .quantities
-        .iter()
-        .map(|quantity| (quantity.instance_type.clone(), quantity.quantity))
-        .collect();
+    let quantities: BTreeMap<InstanceTypeName, u32> =
+        arguments.quantities.iter().map(|quantity| (quantity.instance_type.clone(), quantity.quantity)).collect();
     let request = ScaleRequest { quantities };
-    let mut view = connection
-        .change(&SCALE, application.id, &request, &action)
-        .await?;
+    let mut view = connection.change(&SCALE, application.id, &request, &action).await?;
     if !arguments.detach && view.stopped.is_none() {
         connection.progress.spin(&action);
         view = wait(connection, view, &request, &action).await?;
@@ -98,10 +89,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &ScaleArguments) -> 
 }
 
 fn current_types(view: &ApplicationView) -> impl Iterator<Item = &InstanceTypeView> {
-    view.versions
-        .iter()
-        .filter(|version| version.is_current)
-        .flat_map(|version| &version.instance_types)
+    view.versions.iter().filter(|version| version.is_current).flat_map(|version| &version.instance_types)
 }
 
 async fn wait(
@@ -114,44 +102,27 @@ async fn wait(
     let deadline = tokio::time::Instant::now() + WAIT_LIMIT;
     let mut hint_at = Some(tokio::time::Instant::now() + HINT_AFTER);
     loop {
-        let requested = || {
-            current_types(&view)
-                .filter(|instance_type| request.quantities.contains_key(&instance_type.name))
-        };
+        let requested =
+            || current_types(&view).filter(|instance_type| request.quantities.contains_key(&instance_type.name));
         if requested().all(is_reached) {
             return Ok(view);
         }
-        if let Some(error) =
-            requested().find_map(|instance_type| start_failure(instance_type, action))
-        {
+        if let Some(error) = requested().find_map(|instance_type| start_failure(instance_type, action)) {
             return Err(error);
         }
         if hint_at.is_some_and(|at| at <= tokio::time::Instant::now()) {
             hint_at = None;
-            connection.inform(&format!(
-                "still waiting; `pm why {}` shows the reason",
-                typed_application(&view)
-            ));
+            connection.inform(&format!("still waiting; `pm why {}` shows the reason", typed_application(&view)));
         }
         if tokio::time::Instant::now() >= deadline {
             return Err(CommandError::failed(
                 action,
-                format!(
-                    "it took longer than {}s; the cluster keeps trying",
-                    WAIT_LIMIT.as_secs()
-                ),
+                format!("it took longer than {}s; the cluster keeps trying", WAIT_LIMIT.as_secs()),
             )
-            .next(format!(
-                "`pm why {}` shows the reason",
-                typed_application(&view)
-            )));
+            .next(format!("`pm why {}` shows the reason", typed_application(&view))));
         }
         interval.tick().await;
-        view = connection
-            .client
-            .application(view.id)
-            .await
-            .map_err(connection.failed(action))?;
+        view = connection.client.application(view.id).await.map_err(connection.failed(action))?;
     }
 }
 
@@ -168,9 +139,10 @@ fn start_failure(instance_type: &InstanceTypeView, action: &str) -> Option<Comma
     if count.is_ok_and(|count| count > instance_type.quantity) {
         return None;
     }
-    let instance = instance_type.instances.iter().find(|instance| {
-        instance.state == InstanceState::Failed && instance.restarts >= CRASH_LOOP_RESTARTS
-    })?;
+    let instance = instance_type
+        .instances
+        .iter()
+        .find(|instance| instance.state == InstanceState::Failed && instance.restarts >= CRASH_LOOP_RESTARTS)?;
     let failure = instance.failure.as_ref()?;
     let mut error = CommandError::failed(
         action,
@@ -179,10 +151,7 @@ fn start_failure(instance_type: &InstanceTypeView, action: &str) -> Option<Comma
             instance.id, instance_type.name, failure.message
         ),
     )
-    .next(format!(
-        "`pm why instance:{}` explains the failure",
-        instance.id
-    ));
+    .next(format!("`pm why instance:{}` explains the failure", instance.id));
     error.output.clone_from(&failure.output_tail);
     Some(error)
 }

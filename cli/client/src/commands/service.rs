@@ -169,9 +169,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
             transfer::import(connection, target).await
         }
         ServiceVerb::Backup(arguments) => backup::run(connection, arguments).await,
-        ServiceVerb::Restore(arguments) if arguments.empty => {
-            empty::run(connection, arguments).await
-        }
+        ServiceVerb::Restore(arguments) if arguments.empty => empty::run(connection, arguments).await,
         ServiceVerb::Restore(arguments) => restore::run(connection, arguments).await,
         ServiceVerb::Clone(arguments) => clone::run(connection, arguments).await,
         ServiceVerb::Create(arguments) => change::create(connection, arguments).await,
@@ -190,11 +188,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ServiceVerb) -> CommandR
     }
 }
 
-async fn run_client(
-    connection: &Connection,
-    target: &ServiceTarget,
-    task: ClientTask,
-) -> CommandResult {
+async fn run_client(connection: &Connection, target: &ServiceTarget, task: ClientTask) -> CommandResult {
     run_client_with(connection, target, task, &[]).await
 }
 
@@ -264,8 +258,7 @@ fn choose(
         (Some(service), None) => return Ok((application, service)),
         (Some(_), Some(_)) => "it has several services",
         (None, _) if application.services.is_empty() => {
-            let reason =
-                "the application has no services: add one to its manifest under `services`";
+            let reason = "the application has no services: add one to its manifest under `services`";
             return Err(CommandError::failed(action, reason));
         }
         (None, _) => "it has no service with that name",

@@ -45,23 +45,15 @@ pub(crate) struct SetArguments {
 }
 
 fn assignment(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text
-        .split_once('=')
-        .ok_or("expected KEY=VALUE, such as port=8080")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, such as port=8080")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
 pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> CommandResult {
     let name = &arguments.application;
     let unset = arguments.unset.iter().map(|key| (key.clone(), None));
-    let mut values: BTreeMap<_, _> = unset
-        .chain(
-            arguments
-                .values
-                .iter()
-                .map(|(key, value)| (key.clone(), Some(value.clone()))),
-        )
-        .collect();
+    let mut values: BTreeMap<_, _> =
+        unset.chain(arguments.values.iter().map(|(key, value)| (key.clone(), Some(value.clone())))).collect();
     if values.is_empty() {
         return list(connection, name).await;
     }
@@ -72,20 +64,12 @@ pub(crate) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     }
     let request = SetRequest {
         instance_type: arguments.instance_type.clone(),
-        image: values
-            .extract_if(.., |key, value| key == "image" && value.is_some())
-            .find_map(|(_, image)| image),
+        image: values.extract_if(.., |key, value| key == "image" && value.is_some()).find_map(|(_, image)| image),
         values,
         ..SetRequest::default()
     };
-    let (id, action) = (
-        connection.application(name).await?.id,
-        format!("change `{name}`"),
-    );
-    let defined = when_idle(connection, name, async || {
-        connection.change(&SET, id, &request, &action).await
-    })
-    .await?;
+    let (id, action) = (connection.application(name).await?.id, format!("change `{name}`"));
+    let defined = when_idle(connection, name, async || connection.change(&SET, id, &request, &action).await).await?;
     if let Some(started) = defined.jobs.first() {
         finish(connection, started, &action, arguments.detach).await?;
     } else {
@@ -119,17 +103,10 @@ fn retry_command(view: &ApplicationView) -> Option<String> {
 }
 
 async fn list(connection: &Connection, name: &ApplicationName) -> CommandResult {
-    let document = fetch(connection, Some(name))
-        .await?
-        .applications
-        .into_values()
-        .next()
-        .unwrap_or_default();
+    let document = fetch(connection, Some(name)).await?.applications.into_values().next().unwrap_or_default();
     connection.print(&document.set, |all| {
         let rows = all.iter().flat_map(|(of, values)| {
-            values
-                .iter()
-                .map(move |(key, value)| vec![of.to_string(), key.clone(), value.clone()])
+            values.iter().map(move |(key, value)| vec![of.to_string(), key.clone(), value.clone()])
         });
         table(&["TYPE", "KEY", "VALUE"], rows)
     })

@@ -51,20 +51,14 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
             true => Vec::new(),
             false => last_output::collect(connection, &view, view.last_gone(1)).await,
         };
-        let status = ApplicationStatus {
-            application: &view,
-            protection: super::protect::find(connection, &view).await,
-        };
+        let status =
+            ApplicationStatus { application: &view, protection: super::protect::find(connection, &view).await };
         return connection.print(&status, |status| {
             let mut text = detail(&view, &last_output);
             if let Some(protection) = &status.protection {
                 text += &super::protect::status(&view, protection);
             }
-            text + &describe_updates(
-                std::slice::from_ref(&view),
-                &arguments.catalog,
-                &connection.workspace,
-            )
+            text + &describe_updates(std::slice::from_ref(&view), &arguments.catalog, &connection.workspace)
         });
     }
     let views = connection
@@ -102,11 +96,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StatusArguments) ->
 /// The line about maintenance, during which visitors do not reach the running instances.
 fn maintenance(view: &ApplicationView) -> Option<String> {
     (view.is_in_maintenance || older_clusters::is_in_maintenance(view)).then(|| {
-        format!(
-            "{}: maintenance is on: `pm route maintenance off {}` ends it\n",
-            view.name,
-            typed_application(view)
-        )
+        format!("{}: maintenance is on: `pm route maintenance off {}` ends it\n", view.name, typed_application(view))
     })
 }
 
@@ -148,9 +138,7 @@ fn missing_data(view: &ApplicationView) -> String {
     let lines = view.services.iter().filter_map(|service| {
         let reason = printable(service.missing.as_ref()?);
         let (name, application) = (&service.name, &view.name);
-        Some(format!(
-            "the data of {name} of {application} is missing: {reason}\n"
-        ))
+        Some(format!("the data of {name} of {application} is missing: {reason}\n"))
     });
     lines.collect()
 }
@@ -163,10 +151,7 @@ fn restarted_instances(view: &ApplicationView) -> String {
     let current = view.versions.iter().filter(|version| version.is_current);
     let types = current.flat_map(|version| &version.instance_types);
     let lines = types.filter_map(|instance_type| {
-        let worst = instance_type
-            .instances
-            .iter()
-            .max_by_key(|instance| instance.restarts)?;
+        let worst = instance_type.instances.iter().max_by_key(|instance| instance.restarts)?;
         (worst.restarts >= RESTARTS_NOTABLE).then(|| {
             format!(
                 "instance {} of {} was restarted {} times in a row; `pm why instance:{}` explains why\n",
@@ -179,10 +164,7 @@ fn restarted_instances(view: &ApplicationView) -> String {
 
 /// A line for each instance to which routers cannot connect.
 fn unreachable_instances(view: &ApplicationView) -> String {
-    let types = view
-        .versions
-        .iter()
-        .flat_map(|version| &version.instance_types);
+    let types = view.versions.iter().flat_map(|version| &version.instance_types);
     let instances = types.flat_map(|instance_type| &instance_type.instances);
     let unreachable = instances.filter(|instance| !instance.unreachable_from.is_empty());
     let line = |instance: &InstanceView| {
@@ -203,16 +185,11 @@ fn unreachable_instances(view: &ApplicationView) -> String {
 /// A line for each version that was rolled back automatically, until a newer one is current.
 fn auto_rollbacks(view: &ApplicationView) -> String {
     let current = view.versions.iter().find(|version| version.is_current);
-    let newer = view
-        .versions
-        .iter()
-        .filter(|version| current.is_none_or(|current| version.number > current.number));
+    let newer = view.versions.iter().filter(|version| current.is_none_or(|current| version.number > current.number));
     let lines = newer.filter_map(|version| {
         let reason = printable(version.retreat.as_ref()?);
         let number = version.number;
-        Some(format!(
-            "release {number} was rolled back automatically: {reason}\n"
-        ))
+        Some(format!("release {number} was rolled back automatically: {reason}\n"))
     });
     lines.collect()
 }
@@ -229,9 +206,7 @@ fn unready_instances(view: &ApplicationView) -> String {
             ));
         }
         let reason = printable(instance.unready.as_ref()?);
-        Some(format!(
-            "instance {id} is not healthy: {reason}; `pm why instance:{id}` shows details\n"
-        ))
+        Some(format!("instance {id} is not healthy: {reason}; `pm why instance:{id}` shows details\n"))
     });
     lines.collect()
 }
@@ -265,11 +240,7 @@ fn expiry(view: &ApplicationView) -> String {
 fn failing_crons(view: &ApplicationView) -> String {
     let application = &view.name;
     let line = |cron: &FailingCron| {
-        let FailingCron {
-            cron,
-            failures,
-            outcome,
-        } = cron;
+        let FailingCron { cron, failures, outcome } = cron;
         let line = format!(
             "cron {cron} of {application} failed {failures} times in a row: {outcome}; `pm cron history {} {}` shows details",
             typed_application(view),
@@ -285,27 +256,19 @@ fn failing_crons(view: &ApplicationView) -> String {
 fn backups(view: &ApplicationView) -> String {
     let (name, typed) = (&view.name, typed_application(view));
     let failing = view.failing_backups.iter();
-    let failing =
-        failing.map(|one| format!("{name}: {}\n", printable(&one.describe(&typed, now()))));
+    let failing = failing.map(|one| format!("{name}: {}\n", printable(&one.describe(&typed, now()))));
     let services = view.services.iter();
     let in_progress = services.filter(|service| service.under_way == Some(OrderView::BackUp));
-    let in_progress =
-        in_progress.map(|one| format!("{name}: A backup of `{}` is in progress.\n", one.name));
+    let in_progress = in_progress.map(|one| format!("{name}: A backup of `{}` is in progress.\n", one.name));
     failing.chain(in_progress).collect()
 }
 
 fn overview(view: &ApplicationView) -> Vec<String> {
     let current = view.versions.iter().find(|version| version.is_current);
     let (running, wanted) = current.map_or((0, 0), |version| {
-        version
-            .instance_types
-            .iter()
-            .fold((0, 0), |(running, wanted), instance_type| {
-                (
-                    running + count_running(instance_type),
-                    wanted + instance_type.quantity,
-                )
-            })
+        version.instance_types.iter().fold((0, 0), |(running, wanted), instance_type| {
+            (running + count_running(instance_type), wanted + instance_type.quantity)
+        })
     });
     let note = stopped(view).map_or_else(String::new, |state| format!(" ({state})"));
     vec![
@@ -319,10 +282,7 @@ fn overview(view: &ApplicationView) -> Vec<String> {
 
 /// The number of running instances of a type.
 pub(crate) fn count_running(instance_type: &InstanceTypeView) -> u32 {
-    let running = instance_type
-        .instances
-        .iter()
-        .filter(|instance| instance.state == InstanceState::Running);
+    let running = instance_type.instances.iter().filter(|instance| instance.state == InstanceState::Running);
     u32::try_from(running.count()).unwrap_or(u32::MAX)
 }
 
@@ -335,9 +295,7 @@ pub(crate) fn optional<T: std::fmt::Display>(value: Option<&T>) -> String {
 fn tools(view: &ApplicationView) -> String {
     let current = view.versions.iter().filter(|version| version.is_current);
     let lines = current.flat_map(|version| &version.tools).map(|tool| {
-        let advice = tool
-            .concern()
-            .map(|concern| format!(": {concern}; {}", update_advice(view, tool)));
+        let advice = tool.concern().map(|concern| format!(": {concern}; {}", update_advice(view, tool)));
         format!("tool         {tool}{}\n", advice.unwrap_or_default())
     });
     lines.collect()
@@ -351,8 +309,7 @@ fn update_advice(view: &ApplicationView, used: &ToolView) -> String {
         return format!("`{}` updates it", command.unwrap_or("pm service upgrade"));
     }
     let application = typed_application(view);
-    used.pin_advice()
-        .unwrap_or_else(|| format!("`pm deploy --update-tools {application}` updates it"))
+    used.pin_advice().unwrap_or_else(|| format!("`pm deploy --update-tools {application}` updates it"))
 }
 
 /// `last_output` is the last output of instances that are gone.
@@ -371,11 +328,7 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
     for url in &view.urls {
         text.push_str(&format!("url          {url}\n"));
     }
-    let current = view
-        .versions
-        .iter()
-        .filter(|version| version.is_current)
-        .flat_map(|version| &version.instance_types);
+    let current = view.versions.iter().filter(|version| version.is_current).flat_map(|version| &version.instance_types);
     for (name, image) in current.filter_map(|one| Some((&one.name, one.image.as_ref()?))) {
         text.push_str(&format!("image        {name}: {image}\n"));
     }
@@ -389,19 +342,14 @@ fn detail(view: &ApplicationView, last_output: &[String]) -> String {
         text.push_str("No instances.\n");
     } else {
         let header = [
-            "RELEASE", "TYPE", "INSTANCE", "STATE", "NODE", "PORT", "PID", "MEMORY", "CPU", "DISK",
-            "RESTARTS", "SINCE",
+            "RELEASE", "TYPE", "INSTANCE", "STATE", "NODE", "PORT", "PID", "MEMORY", "CPU", "DISK", "RESTARTS", "SINCE",
         ];
         text.push_str(&table(&header, rows));
     }
     text.push_str(&missing_data(view));
     text.push_str(&auto_rollbacks(view));
     text.extend(held_commit(view));
-    text.extend(
-        view.routing
-            .iter()
-            .map(|line| format!("{}\n", printable(line))),
-    );
+    text.extend(view.routing.iter().map(|line| format!("{}\n", printable(line))));
     text.push_str(&failures(view));
     text.push_str(&unreachable_instances(view));
     text.push_str(&unready_instances(view));
@@ -424,10 +372,7 @@ const LINES_SHOWN: usize = 5;
 
 /// Why instances failed or were restarted, with their last output.
 fn failures(view: &ApplicationView) -> String {
-    let types = view
-        .versions
-        .iter()
-        .flat_map(|version| &version.instance_types);
+    let types = view.versions.iter().flat_map(|version| &version.instance_types);
     let instances = types.flat_map(|instance_type| &instance_type.instances);
     let failed = instances.filter_map(|one| Some((one, one.failure.as_ref()?)));
     let mut text = String::new();
@@ -453,56 +398,42 @@ fn failures(view: &ApplicationView) -> String {
 }
 
 fn instance_rows(version: &VersionView) -> impl Iterator<Item = Vec<String>> {
-    version
-        .instance_types
-        .iter()
-        .flat_map(move |instance_type| {
-            instance_type.instances.iter().map(move |instance| {
-                let usage = instance.usage.as_ref();
-                let mark = if version.is_current { "*" } else { "" };
-                let mut state = if instance.is_asleep {
-                    "asleep".to_owned()
-                } else if instance.is_completed {
-                    "completed".to_owned()
-                } else {
-                    variant_name(&instance.state)
-                };
-                let stays_stopped = matches!(
-                    instance.state,
-                    InstanceState::Registered | InstanceState::Stopped
-                );
-                if instance.goal == InstanceGoal::Running && stays_stopped {
-                    state.push_str(" (to start)");
-                }
-                if instance.unready.is_some() {
-                    state.push_str(" (unhealthy)");
-                } else if instance.is_overloaded {
-                    state.push_str(" (too slow)");
-                }
-                vec![
-                    format!("{}{mark}", version.number),
-                    instance_type.name.to_string(),
-                    instance.id.to_string(),
-                    state,
-                    instance.node.to_string(),
-                    optional(instance.port.as_ref()),
-                    optional(instance.pid.as_ref()),
-                    optional(
-                        usage
-                            .map(|usage| ByteSize(usage.memory).to_string())
-                            .as_ref(),
-                    ),
-                    optional(
-                        usage
-                            .map(|usage| format!("{} %", usage.cpu_milli / 10))
-                            .as_ref(),
-                    ),
-                    optional(usage.map(|usage| ByteSize(usage.disk).to_string()).as_ref()),
-                    instance.restarts.to_string(),
-                    ago(instance.since),
-                ]
-            })
+    version.instance_types.iter().flat_map(move |instance_type| {
+        instance_type.instances.iter().map(move |instance| {
+            let usage = instance.usage.as_ref();
+            let mark = if version.is_current { "*" } else { "" };
+            let mut state = if instance.is_asleep {
+                "asleep".to_owned()
+            } else if instance.is_completed {
+                "completed".to_owned()
+            } else {
+                variant_name(&instance.state)
+            };
+            let stays_stopped = matches!(instance.state, InstanceState::Registered | InstanceState::Stopped);
+            if instance.goal == InstanceGoal::Running && stays_stopped {
+                state.push_str(" (to start)");
+            }
+            if instance.unready.is_some() {
+                state.push_str(" (unhealthy)");
+            } else if instance.is_overloaded {
+                state.push_str(" (too slow)");
+            }
+            vec![
+                format!("{}{mark}", version.number),
+                instance_type.name.to_string(),
+                instance.id.to_string(),
+                state,
+                instance.node.to_string(),
+                optional(instance.port.as_ref()),
+                optional(instance.pid.as_ref()),
+                optional(usage.map(|usage| ByteSize(usage.memory).to_string()).as_ref()),
+                optional(usage.map(|usage| format!("{} %", usage.cpu_milli / 10)).as_ref()),
+                optional(usage.map(|usage| ByteSize(usage.disk).to_string()).as_ref()),
+                instance.restarts.to_string(),
+                ago(instance.since),
+            ]
         })
+    })
 }
 
 #[cfg(test)]
@@ -556,10 +487,7 @@ mod tests {
     #[test]
     fn failing_requests_are_shown_without_changing_the_columns() {
         let mut view = chores();
-        view.condition = Some(ConditionView {
-            state: Condition::FailingRequests,
-            reason: "all time out".to_owned(),
-        });
+        view.condition = Some(ConditionView { state: Condition::FailingRequests, reason: "all time out".to_owned() });
 
         let line = unusual_state(&view).unwrap();
 
@@ -570,10 +498,7 @@ mod tests {
 
     #[test]
     fn stopped_application_does_not_look_broken() {
-        let view = ApplicationView {
-            stopped: Some(Stopped::All),
-            ..chores()
-        };
+        let view = ApplicationView { stopped: Some(Stopped::All), ..chores() };
 
         assert_eq!(overview(&view)[2], "0/0 (stopped)");
         assert!(detail(&view, &[]).contains("state        stopped\n"));

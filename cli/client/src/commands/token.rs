@@ -126,8 +126,7 @@ async fn revoke(connection: &Connection, name: &str) -> CommandResult {
     let tokens = list(connection).await?;
     let Some(token) = tokens.iter().find(|token| token.name == name) else {
         let reason = "there is no token with this name";
-        return Err(CommandError::new(code::NOT_FOUND, action, reason)
-            .next("`pm user token list` lists the tokens"));
+        return Err(CommandError::new(code::NOT_FOUND, action, reason).next("`pm user token list` lists the tokens"));
     };
     connection.change(&REVOKE, token.id, &(), &action).await?;
     connection.print(token, |token| format!("Revoked token `{}`.", token.name))

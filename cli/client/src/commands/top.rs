@@ -6,9 +6,7 @@ mod tables;
 use std::io::IsTerminal as _;
 
 use clap::Args;
-use common::api::statistics::{
-    APPLICATIONS, NODES, NodeStatistics, SeriesGrouping, Statistics, StatisticsQuery,
-};
+use common::api::statistics::{APPLICATIONS, NODES, NodeStatistics, SeriesGrouping, Statistics, StatisticsQuery};
 use common::id::{ApplicationId, ApplicationName};
 use serde::Serialize;
 
@@ -77,11 +75,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &TopArguments) -> Co
 impl View {
     async fn fetch(self, connection: &Connection) -> CommandResult<TopSelection> {
         let client = &connection.client;
-        let mut query = StatisticsQuery {
-            last: Some(SECONDS),
-            step: Some(SECONDS),
-            ..StatisticsQuery::default()
-        };
+        let mut query = StatisticsQuery { last: Some(SECONDS), step: Some(SECONDS), ..StatisticsQuery::default() };
         let shown = match self {
             Self::Applications => {
                 let seen = client.get(&APPLICATIONS, (), &query).await;
@@ -93,10 +87,7 @@ impl View {
                 let seen = client.get(&APPLICATIONS, (), &query).await;
                 seen.map(TopSelection::Instances)
             }
-            Self::Nodes => client
-                .get(&NODES, (), &query)
-                .await
-                .map(TopSelection::Nodes),
+            Self::Nodes => client.get(&NODES, (), &query).await.map(TopSelection::Nodes),
         };
         shown.map_err(connection.failed(APPLICATIONS.action))
     }

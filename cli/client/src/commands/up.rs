@@ -136,10 +136,7 @@ async fn set_up(
 ) -> CommandResult {
     let progress = &Progress::new(Output::new(global.format));
     addresses::find(servers, arguments).await?;
-    let existing = arguments
-        .add
-        .then(|| Connection::open(global))
-        .transpose()?;
+    let existing = arguments.add.then(|| Connection::open(global)).transpose()?;
     check_cluster(servers, existing.as_ref()).await?;
     if !arguments.minimal {
         software::install(servers, existing.as_ref(), restore, progress).await?;
@@ -149,10 +146,7 @@ async fn set_up(
     } else {
         start_first(servers, arguments, restore, progress)?;
         let first = FirstPacemaker::find(servers, global).await?;
-        (
-            first.log_in().await?,
-            restore.map(|_| first.connect_for_restore()).transpose()?,
-        )
+        (first.log_in().await?, restore.map(|_| first.connect_for_restore()).transpose()?)
     };
     let connection = restoring.as_ref().unwrap_or(&login);
 
@@ -187,9 +181,7 @@ async fn set_up(
     advise_on_versions(servers, progress);
     ports::advise(servers, &hostname, progress).await;
     Box::pin(report::print(&login, &servers[0], &hostname, arguments)).await?;
-    is_complete
-        .then_some(())
-        .ok_or_else(CommandError::problems_found)
+    is_complete.then_some(()).ok_or_else(CommandError::problems_found)
 }
 
 /// Starts the machines that are nodes. If there are none, the first one creates or restores the cluster.
@@ -212,9 +204,7 @@ fn start_first(
         }
         first.inspect()?;
     }
-    let mut nodes = servers
-        .iter_mut()
-        .filter(|server| server.facts.node.is_some());
+    let mut nodes = servers.iter_mut().filter(|server| server.facts.node.is_some());
     nodes.try_for_each(|server| start(server, progress))
 }
 
@@ -222,23 +212,13 @@ fn start_first(
 async fn check_cluster(servers: &[Server<'_>], existing: Option<&Connection>) -> CommandResult {
     let cluster = match existing {
         Some(connection) => Some(connection.cluster(ACTION).await?.id),
-        None => servers
-            .iter()
-            .find_map(|server| Some(server.facts.node.as_ref()?.cluster.clone())),
+        None => servers.iter().find_map(|server| Some(server.facts.node.as_ref()?.cluster.clone())),
     };
     let cluster = cluster.unwrap_or_default();
 
     for server in servers {
-        if let Some(node) = server
-            .facts
-            .node
-            .as_ref()
-            .filter(|node| node.cluster != cluster)
-        {
-            let reason = format!(
-                "{server} belongs to cluster {}, not to {cluster}",
-                node.cluster
-            );
+        if let Some(node) = server.facts.node.as_ref().filter(|node| node.cluster != cluster) {
+            let reason = format!("{server} belongs to cluster {}, not to {cluster}", node.cluster);
             return Err(CommandError::new(code::OTHER_CLUSTER, ACTION, reason)
                 .next("leave it out; to use it again, move its data directory away"));
         }
@@ -258,35 +238,21 @@ fn start(server: &mut Server<'_>, progress: &Progress) -> CommandResult {
 }
 
 /// Makes a machine a node. The `lost` nodes of a restored cluster do not count.
-async fn join(
-    connection: &Connection,
-    server: &mut Server<'_>,
-    lost: &BTreeSet<u64>,
-) -> CommandResult {
+async fn join(connection: &Connection, server: &mut Server<'_>, lost: &BTreeSet<u64>) -> CommandResult {
     let client = &connection.client;
     let mut nodes = client.nodes().await.map_err(connection.failed(ACTION))?;
-    nodes.retain(|node| {
-        node.description.roles.contains(&Role::Pacemaker) && !lost.contains(&node.id.0)
-    });
+    nodes.retain(|node| node.description.roles.contains(&Role::Pacemaker) && !lost.contains(&node.id.0));
     let down = nodes.iter().find(|node| node.state == NodeState::Down);
     if let Some(down) = down.filter(|_| nodes.len() == PACEMAKERS) {
-        let reason = format!(
-            "node {} is down, but keeps the place of a pacemaker that {server} could take",
-            down.id
-        );
-        let next = format!(
-            "start that machine, or if it is gone, run `pm node remove {}`",
-            down.id
-        );
+        let reason = format!("node {} is down, but keeps the place of a pacemaker that {server} could take", down.id);
+        let next = format!("start that machine, or if it is gone, run `pm node remove {}`", down.id);
         return Err(CommandError::new(code::PROBLEMS, ACTION, reason).next(next));
     }
     let mut roles = vec![Role::Heart, Role::Router];
     roles.extend((nodes.len() < PACEMAKERS).then_some(Role::Pacemaker));
     connection.inform(&format!("{server}: joining the cluster"));
     server.install()?;
-    let created = client
-        .create_join_token(roles, JOIN_TOKEN_TTL, &idempotency_key()?)
-        .await;
+    let created = client.create_join_token(roles, JOIN_TOKEN_TTL, &idempotency_key()?).await;
     let token = Secret::new(created.map_err(connection.failed(ACTION))?.token);
     nodes.retain(|node| node.state != NodeState::Down);
     ports::check_pacemakers(server, &nodes)?;
@@ -298,9 +264,7 @@ async fn join(
 fn remember(url: &str, server: &Server<'_>) -> CommandResult {
     let mut logins = Logins::load()?;
     if let Some((login, node)) = logins.get_mut(url).zip(server.facts.node.as_ref()) {
-        login
-            .machines
-            .insert(node.id.0, server.destination().cloned());
+        login.machines.insert(node.id.0, server.destination().cloned());
         logins.save()?;
     }
     Ok(())
@@ -308,41 +272,22 @@ fn remember(url: &str, server: &Server<'_>) -> CommandResult {
 
 /// Waits until the pacemakers among the servers are in the group, and vote if their number allows it.
 async fn wait_for_pacemakers(connection: &Connection, servers: &[Server<'_>]) -> CommandResult {
-    let nodes = servers
-        .iter()
-        .filter_map(|server| server.facts.node.as_ref());
-    let pacemakers: Vec<_> = nodes
-        .filter(|node| node.is_pacemaker())
-        .map(|node| node.id)
-        .collect();
+    let nodes = servers.iter().filter_map(|server| server.facts.node.as_ref());
+    let pacemakers: Vec<_> = nodes.filter(|node| node.is_pacemaker()).map(|node| node.id).collect();
     let deadline = Instant::now() + GROUP_TIMEOUT;
     loop {
         let mut status = connection.cluster_status(ACTION).await?;
-        status.members.retain(|member| {
-            member.part != MemberPart::Joining || pacemakers.contains(&member.node)
-        });
-        let waiting = status
-            .members
-            .iter()
-            .filter(|member| member.part != MemberPart::Voter)
-            .count();
-        let mut members = status
-            .members
-            .iter()
-            .filter(|member| pacemakers.contains(&member.node));
-        let have_joined =
-            members.all(|member| member.is_reachable && member.part != MemberPart::Joining);
+        status.members.retain(|member| member.part != MemberPart::Joining || pacemakers.contains(&member.node));
+        let waiting = status.members.iter().filter(|member| member.part != MemberPart::Voter).count();
+        let mut members = status.members.iter().filter(|member| pacemakers.contains(&member.node));
+        let have_joined = members.all(|member| member.is_reachable && member.part != MemberPart::Joining);
         // With an even number of pacemakers, one stands by.
         if have_joined && waiting <= 1 - status.members.len() % 2 {
             break;
         }
         if Instant::now() >= deadline {
-            let reason = format!(
-                "the pacemakers did not form a group in time.\n{}",
-                status.problems.join("\n")
-            );
-            return Err(CommandError::new(code::PROBLEMS, ACTION, reason)
-                .next("`pm cluster status` shows their state"));
+            let reason = format!("the pacemakers did not form a group in time.\n{}", status.problems.join("\n"));
+            return Err(CommandError::new(code::PROBLEMS, ACTION, reason).next("`pm cluster status` shows their state"));
         }
         host::delay(POLL_INTERVAL).await;
     }

@@ -8,16 +8,8 @@ use crate::error::CommandResult;
 use crate::terminal::output::table;
 
 /// The columns of the table, and of the CSV.
-const HEADER: [&str; 6] = [
-    "WORKSPACE",
-    "APPLICATION",
-    "CPU HOURS",
-    "MEMORY GIB-HOURS",
-    "DISK GIB-HOURS",
-    "REQUESTS",
-];
-const CSV_HEADER: &str =
-    "month,workspace,application,cpu_hours,memory_gib_hours,disk_gib_hours,requests\n";
+const HEADER: [&str; 6] = ["WORKSPACE", "APPLICATION", "CPU HOURS", "MEMORY GIB-HOURS", "DISK GIB-HOURS", "REQUESTS"];
+const CSV_HEADER: &str = "month,workspace,application,cpu_hours,memory_gib_hours,disk_gib_hours,requests\n";
 
 const HOUR_MS: u64 = 3_600_000;
 const GIB_HOUR_KIB_MINUTES: u64 = 60 << 20;
@@ -34,36 +26,21 @@ pub(crate) struct UsageArguments {
 }
 
 pub(crate) async fn run(connection: &Connection, arguments: &UsageArguments) -> CommandResult {
-    let query = UsageQuery {
-        month: arguments.month.clone().filter(|month| !month.is_empty()),
-    };
+    let query = UsageQuery { month: arguments.month.clone().filter(|month| !month.is_empty()) };
     let usage = connection.client.get(&USAGE, (), &query).await;
     let usage = usage.map_err(connection.failed("read the usage"))?;
     connection.print(&usage, if arguments.csv { csv } else { describe })
 }
 
 /// Names contain neither commas nor quotes, and cannot begin a formula.
-fn csv(
-    MonthlyUsage {
-        month,
-        applications,
-    }: &MonthlyUsage,
-) -> String {
-    let lines = applications.iter().map(|one| {
-        format!(
-            "{month},{}\n",
-            row([one.workspace.as_str(), one.name.as_str()], one.used, 6).join(",")
-        )
-    });
+fn csv(MonthlyUsage { month, applications }: &MonthlyUsage) -> String {
+    let lines = applications
+        .iter()
+        .map(|one| format!("{month},{}\n", row([one.workspace.as_str(), one.name.as_str()], one.used, 6).join(",")));
     [CSV_HEADER.to_owned()].into_iter().chain(lines).collect()
 }
 
-fn describe(
-    MonthlyUsage {
-        month,
-        applications,
-    }: &MonthlyUsage,
-) -> String {
+fn describe(MonthlyUsage { month, applications }: &MonthlyUsage) -> String {
     if applications.is_empty() {
         return format!("No usage is recorded for {month}.");
     }
@@ -72,11 +49,7 @@ fn describe(
         let mut total = Consumption::default();
         for one in workspace {
             total.add(one.used);
-            rows.push(row(
-                [one.workspace.as_str(), one.name.as_str()],
-                one.used,
-                2,
-            ));
+            rows.push(row([one.workspace.as_str(), one.name.as_str()], one.used, 2));
         }
         rows.push(row([workspace[0].workspace.as_str(), "(all)"], total, 2));
     }
@@ -90,17 +63,7 @@ fn row(names: [&str; 2], used: Consumption, decimals: u32) -> Vec<String> {
         (used.disk_kib_minutes, GIB_HOUR_KIB_MINUTES),
     ];
     let amounts = amounts.map(|(amount, unit)| {
-        format!(
-            "{}.{:02$}",
-            amount / unit,
-            amount % unit * 10_u64.pow(decimals) / unit,
-            decimals as usize
-        )
+        format!("{}.{:02$}", amount / unit, amount % unit * 10_u64.pow(decimals) / unit, decimals as usize)
     });
-    names
-        .map(str::to_owned)
-        .into_iter()
-        .chain(amounts)
-        .chain([used.requests.to_string()])
-        .collect()
+    names.map(str::to_owned).into_iter().chain(amounts).chain([used.requests.to_string()]).collect()
 }

@@ -70,11 +70,7 @@ pub(crate) async fn run(connection: &Connection, verb: &UserVerb) -> CommandResu
         UserVerb::Role(arguments) => role::run(connection, arguments).await,
         UserVerb::Key(verb) => key::run(connection, verb).await,
         UserVerb::Groups => groups(connection).await,
-        UserVerb::Remove {
-            name,
-            keep_tokens,
-            yes,
-        } => remove(connection, name, *keep_tokens, *yes).await,
+        UserVerb::Remove { name, keep_tokens, yes } => remove(connection, name, *keep_tokens, *yes).await,
         UserVerb::Provider(arguments) => provider::run(connection, arguments).await,
     }
 }
@@ -95,9 +91,7 @@ async fn whoami(connection: &Connection) -> CommandResult {
     let identity = connection.get(&WHOAMI, (), WHOAMI.action).await?;
     connection.print(&identity, |identity: &WhoamiView| {
         let kind = if identity.is_person { "" } else { "token " };
-        let end = identity
-            .expires
-            .map_or_else(String::new, |end| format!(" ({})", in_future(end)));
+        let end = identity.expires.map_or_else(String::new, |end| format!(" ({})", in_future(end)));
         format!("{kind}{}{end}\n{}", identity.name, lines(&identity.roles))
     })
 }
@@ -171,22 +165,16 @@ async fn groups(connection: &Connection) -> CommandResult {
     })
 }
 
-async fn remove(
-    connection: &Connection,
-    name: &UserName,
-    keeps_tokens: bool,
-    is_confirmed: bool,
-) -> CommandResult {
+async fn remove(connection: &Connection, name: &UserName, keeps_tokens: bool, is_confirmed: bool) -> CommandResult {
     let action = format!("remove `{name}`");
     let account = user(connection, name, action.clone()).await?;
     if !is_confirmed {
         let tokens = match (account.tokens.is_empty(), keeps_tokens) {
             (true, _) => String::new(),
             (false, true) => format!(" These tokens remain valid: {}.", account.tokens.join(", ")),
-            (false, false) => format!(
-                " These tokens are revoked too, unless you use --keep-tokens: {}.",
-                account.tokens.join(", ")
-            ),
+            (false, false) => {
+                format!(" These tokens are revoked too, unless you use --keep-tokens: {}.", account.tokens.join(", "))
+            }
         };
         let groups = match account.groups.is_empty() {
             true => "",
@@ -194,8 +182,7 @@ async fn remove(
                 " Remove them from their groups at the provider first: anyone in a group with a role can log in again."
             }
         };
-        let warning =
-            format!("`{name}` will be logged out everywhere and lose all roles.{groups}{tokens}");
+        let warning = format!("`{name}` will be logged out everywhere and lose all roles.{groups}{tokens}");
         let yes_command = format!("pm user remove {name} --yes");
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }

@@ -61,8 +61,7 @@ pub(crate) fn run(arguments: &ValidateArguments, output: Output) -> CommandResul
 pub(crate) fn check_stdin(output: Output) -> CommandResult {
     let source = Source::project_from_stdin("app")?;
     // Keeps the temporary directory out of messages.
-    std::env::set_current_dir(&source.directory)
-        .map_err(|error| CommandError::file(ACTION, &error))?;
+    std::env::set_current_dir(&source.directory).map_err(|error| CommandError::file(ACTION, &error))?;
     check(Path::new("."), output)
 }
 
@@ -101,9 +100,8 @@ fn refusals(spec: &VersionSpec) -> Vec<String> {
             name == runtime.plugin.as_str() && version.is_none_or(|own| own == runtime.version)
         })
     };
-    let names: Vec<String> = built_in_runtimes()
-        .map(|(name, version)| format!("{name} ({})", version.unwrap_or("as installed")))
-        .collect();
+    let names: Vec<String> =
+        built_in_runtimes().map(|(name, version)| format!("{name} ({})", version.unwrap_or("as installed"))).collect();
     let not_offered = type_runtimes
         .chain(build_runtimes)
         .filter(|(_, runtime)| !is_offered(runtime))
@@ -131,22 +129,13 @@ fn packing_refusal(directory: &Path) -> Option<String> {
 
 fn human(manifest: &Manifest, crons: &[DueCron], refusals: &[String]) -> String {
     let application = &manifest.checked.spec.application;
-    let mut text = format!(
-        "{}: application `{application}` is valid.\n",
-        manifest.path.display()
-    );
-    let conclusions = manifest
-        .plan
-        .iter()
-        .filter(|item| item.kind == PlanItemKind::Conclusion);
+    let mut text = format!("{}: application `{application}` is valid.\n", manifest.path.display());
+    let conclusions = manifest.plan.iter().filter(|item| item.kind == PlanItemKind::Conclusion);
     for reason in conclusions {
         text.push_str(&format!("  {reason}\n"));
     }
     for cron in crons {
-        text.push_str(&format!(
-            "cron {}/{}, {} in {}:\n",
-            cron.instance_type, cron.name, cron.runspec, cron.timezone
-        ));
+        text.push_str(&format!("cron {}/{}, {} in {}:\n", cron.instance_type, cron.name, cron.runspec, cron.timezone));
         if cron.describe.is_empty() {
             text.push_str("  never again\n");
         }
@@ -177,14 +166,8 @@ fn due_crons(instance_types: &[InstanceTypeSpec], now: Timestamp) -> Vec<DueCron
                 name: cron.name.to_string(),
                 runspec: cron.runspec.to_string(),
                 timezone: cron.timezone.to_string(),
-                next: times
-                    .iter()
-                    .map(|time| cron.timezone.rfc3339(*time))
-                    .collect(),
-                describe: times
-                    .iter()
-                    .map(|time| cron.timezone.describe(*time))
-                    .collect(),
+                next: times.iter().map(|time| cron.timezone.rfc3339(*time)).collect(),
+                describe: times.iter().map(|time| cron.timezone.describe(*time)).collect(),
             }
         })
         .collect()
@@ -192,9 +175,7 @@ fn due_crons(instance_types: &[InstanceTypeSpec], now: Timestamp) -> Vec<DueCron
 
 fn next_times(cron: &CronSpec, now: Timestamp) -> Vec<Timestamp> {
     let next = |after| cron.runspec.next_after(after, &cron.timezone);
-    std::iter::successors(next(now), |previous| next(*previous))
-        .take(TIMES)
-        .collect()
+    std::iter::successors(next(now), |previous| next(*previous)).take(TIMES).collect()
 }
 
 #[cfg(test)]
@@ -208,15 +189,10 @@ mod tests {
 
     #[test]
     fn validation_catches_manifests_that_a_deployment_would_refuse() {
-        let runtime = |runtime: &str| {
-            refused(&format!(
-                "instances: [{{name: web, runtime: {{{runtime}}}}}]"
-            ))
-        };
+        let runtime = |runtime: &str| refused(&format!("instances: [{{name: web, runtime: {{{runtime}}}}}]"));
         let fortran = runtime("plugin: paasmaker.runtime.fortran, version: 2023");
         assert_eq!(fortran.len(), 1);
-        let expected =
-            "instance type `web` asks for paasmaker.runtime.fortran version 2023, but nodes offer";
+        let expected = "instance type `web` asks for paasmaker.runtime.fortran version 2023, but nodes offer";
         assert!(fortran[0].starts_with(expected), "{}", fortran[0]);
         let shell = "plugin: paasmaker.runtime.shell, parameters: {launch_command: run}, version: ";
         assert_eq!(runtime(&format!("{shell}2")).len(), 1);

@@ -34,9 +34,8 @@ fn human(loss: &NodeLoss) -> String {
         ("Short of memory", &loss.short_of_memory),
     ];
     let sections = sections.iter().filter(|(_, lines)| !lines.is_empty());
-    let mut parts: Vec<String> = sections
-        .map(|(title, lines)| format!("{title}:\n  {}\n", lines.join("\n  ")))
-        .collect();
+    let mut parts: Vec<String> =
+        sections.map(|(title, lines)| format!("{title}:\n  {}\n", lines.join("\n  "))).collect();
     if parts.is_empty() {
         parts.push("Nothing would stop, and no data would be lost.\n".to_owned());
     }

@@ -44,16 +44,12 @@ impl std::str::FromStr for Subject {
         if text.starts_with("job:") {
             return value::job(text).map(Self::Job).map_err(refused);
         }
-        text.parse()
-            .map(Self::Application)
-            .map_err(|error: common::id::NameError| error.to_string())
+        text.parse().map(Self::Application).map_err(|error: common::id::NameError| error.to_string())
     }
 }
 
 pub(crate) async fn run(connection: &Connection, arguments: &WhyArguments) -> CommandResult {
-    explain(connection, arguments)
-        .await
-        .map_err(|error| error.without_leader(WITHOUT_LEADER))
+    explain(connection, arguments).await.map_err(|error| error.without_leader(WITHOUT_LEADER))
 }
 
 async fn explain(connection: &Connection, arguments: &WhyArguments) -> CommandResult {
@@ -74,11 +70,7 @@ async fn explain(connection: &Connection, arguments: &WhyArguments) -> CommandRe
             format!("explain job {id}")
         }
     };
-    let mut explanation = connection
-        .client
-        .get(&EXPLAIN, (), &query)
-        .await
-        .map_err(connection.failed(action))?;
+    let mut explanation = connection.client.get(&EXPLAIN, (), &query).await.map_err(connection.failed(action))?;
     if let Some(view) = &application {
         // The last output of a newer version that failed to start is shown with its deployment.
         let current = view.current.unwrap_or_default();
@@ -97,10 +89,7 @@ async fn explain(connection: &Connection, arguments: &WhyArguments) -> CommandRe
 }
 
 fn human(explanation: &Explanation) -> String {
-    let mut text = printable(&format!(
-        "{}: {}\n",
-        explanation.subject, explanation.summary
-    ));
+    let mut text = printable(&format!("{}: {}\n", explanation.subject, explanation.summary));
     for line in &explanation.lines {
         for part in printable(line).lines() {
             text.push_str(&format!("  {part}\n"));

@@ -77,9 +77,9 @@ impl std::str::FromStr for Limit {
         if text.eq_ignore_ascii_case("none") {
             return Ok(Self(None));
         }
-        memory_bytes(text)
-            .map(|number| Self(Some(number)))
-            .ok_or_else(|| format!("`{text}` is not a limit: write a number such as 20, a size such as 16GiB, or `none`"))
+        memory_bytes(text).map(|number| Self(Some(number))).ok_or_else(|| {
+            format!("`{text}` is not a limit: write a number such as 20, a size such as 16GiB, or `none`")
+        })
     }
 }
 
@@ -121,17 +121,12 @@ async fn set(connection: &Connection, arguments: &change::SetArguments) -> Comma
 
 async fn create(connection: &Connection, arguments: &CreateArguments) -> CommandResult {
     let (stub, name) = (&arguments.stub, arguments.name.as_deref());
-    let tags = arguments
-        .tags
-        .iter()
-        .map(|tag| (tag.key.clone(), tag.value.clone()))
-        .collect();
+    let tags = arguments.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect();
     let mut model = None;
     if let Some(like) = &arguments.like {
         // Creating is repeatable, but must not let the applications of an existing workspace expire.
         if change::find(connection, stub).await.is_ok() {
-            let error =
-                CommandError::failed(format!("create workspace `{stub}`"), "it already exists");
+            let error = CommandError::failed(format!("create workspace `{stub}`"), "it already exists");
             return Err(error.next("change it with `pm workspace set` and `pm workspace limit`"));
         }
         model = Some(change::load_template(connection, like).await?);
@@ -139,36 +134,25 @@ async fn create(connection: &Connection, arguments: &CreateArguments) -> Command
     let mut workspace = connection
         .client
         .create_workspace(
-            &CreateWorkspace {
-                name: name.unwrap_or(stub.as_str()).to_owned(),
-                stub: stub.clone(),
-                tags,
-            },
+            &CreateWorkspace { name: name.unwrap_or(stub.as_str()).to_owned(), stub: stub.clone(), tags },
             &idempotency_key()?,
         )
         .await
         .map_err(connection.failed(format!("create workspace `{stub}`")))?;
     if let Some((limits, wanted)) = model {
         let action = format!("limit the new workspace `{stub}`");
-        connection
-            .change(&LIMIT, stub.clone(), &limits, &action)
-            .await?;
+        connection.change(&LIMIT, stub.clone(), &limits, &action).await?;
         change::send(connection, stub, &wanted).await?;
         workspace = change::find(connection, stub).await?;
     }
     connection.print(&workspace, |workspace| {
-        format!(
-            "Created workspace `{}`; `pm --workspace {0} deploy DIR` deploys to it.",
-            workspace.stub
-        )
+        format!("Created workspace `{}`; `pm --workspace {0} deploy DIR` deploys to it.", workspace.stub)
     })
 }
 
 async fn delete(connection: &Connection, stub: &WorkspaceStub) -> CommandResult {
     let action = format!("delete workspace `{stub}`");
-    connection
-        .change(&DELETE, stub.clone(), &(), &action)
-        .await?;
+    connection.change(&DELETE, stub.clone(), &(), &action).await?;
     connection.print(&stub, |stub| format!("Deleted workspace `{stub}`."))
 }
 
@@ -179,12 +163,7 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> CommandRe
     let client = &connection.client;
     let fetch = || client.get(&QUOTA, stub.clone(), &NoQuery {});
     let mut quota = fetch().await.map_err(connection.failed(action.clone()))?;
-    let LimitArguments {
-        stub: _,
-        instances,
-        memory,
-        services,
-    } = arguments;
+    let LimitArguments { stub: _, instances, memory, services } = arguments;
     let before = quota.limits;
     let limits = WorkspaceLimits {
         instances: instances.map_or(before.instances, |limit| limit.0),
@@ -192,9 +171,7 @@ async fn limit(connection: &Connection, arguments: &LimitArguments) -> CommandRe
         services: services.map_or(before.services, |limit| limit.0),
     };
     if limits != before {
-        connection
-            .change(&LIMIT, stub.clone(), &limits, &action)
-            .await?;
+        connection.change(&LIMIT, stub.clone(), &limits, &action).await?;
         quota.limits = limits;
     }
     connection.print(&quota, |QuotaView { limits, used }| {

@@ -38,13 +38,7 @@ pub struct GlobalArguments {
     #[arg(long, alias = "authority", global = true, env = "PM_CA", value_name = "FILE", value_parser = value::path(), value_hint = ValueHint::FilePath)]
     pub(crate) ca: Option<PathBuf>,
     /// The workspace that the applications are in. If you have only one, that is the default.
-    #[arg(
-        long,
-        global = true,
-        env = "PM_WORKSPACE",
-        value_name = "STUB",
-        default_value = "default"
-    )]
+    #[arg(long, global = true, env = "PM_WORKSPACE", value_name = "STUB", default_value = "default")]
     pub workspace: WorkspaceStub,
     /// Show the internal steps of jobs, and the digests of code.
     #[arg(long, global = true)]
@@ -103,47 +97,26 @@ impl Access {
         };
         let known = logins.get(&url);
         let Some(token) = token.or_else(|| known.map(|login| login.token.clone())) else {
-            return Err(CommandError::new(
-                code::NOT_LOGGED_IN,
-                ACTION,
-                format!("there is no token for {url}"),
-            )
-            .next(logins.advice(&url)));
+            return Err(CommandError::new(code::NOT_LOGGED_IN, ACTION, format!("there is no token for {url}"))
+                .next(logins.advice(&url)));
         };
         let authority = match &global.ca {
             Some(path) => Some(read_authority(path)?),
             None => known.and_then(|login| login.authority.clone()),
         };
         let mut endpoints = endpoints(&url, known);
-        let answered = known
-            .and_then(|login| login.answered.as_ref())
-            .filter(|_| global.url.is_none());
+        let answered = known.and_then(|login| login.answered.as_ref()).filter(|_| global.url.is_none());
         endpoints.sort_by_key(|endpoint| Some(endpoint) != answered);
-        Ok(Self {
-            endpoints,
-            url,
-            token,
-            authority,
-        })
+        Ok(Self { endpoints, url, token, authority })
     }
 
     /// A cluster without https.
     pub fn plain(url: &str, token: &str) -> Self {
-        Self {
-            url: url.to_owned(),
-            endpoints: vec![url.to_owned()],
-            token: token.to_owned(),
-            authority: None,
-        }
+        Self { url: url.to_owned(), endpoints: vec![url.to_owned()], token: token.to_owned(), authority: None }
     }
 
     pub(crate) fn client(&self) -> CommandResult<Client> {
-        let Self {
-            url,
-            endpoints,
-            token,
-            authority,
-        } = self;
+        let Self { url, endpoints, token, authority } = self;
         let is_encrypted = endpoints.iter().all(|url| url.starts_with("https://"));
         let result = match authority {
             Some(authority) if is_encrypted => Client::with_authority(endpoints, token, authority),
@@ -151,8 +124,7 @@ impl Access {
             Some(_) | None => Client::new(endpoints, token),
         };
         result.map_err(|error| {
-            CommandError::api("use the cluster's URL", url, &error)
-                .next("a URL looks like https://10.0.0.1:4250")
+            CommandError::api("use the cluster's URL", url, &error).next("a URL looks like https://10.0.0.1:4250")
         })
     }
 }
@@ -167,11 +139,8 @@ pub(crate) fn token_variable() -> Option<String> {
 
 /// The URLs in a comma-separated list, then those that the login knows.
 fn endpoints(url: &str, known: Option<&Login>) -> Vec<String> {
-    let mut endpoints: Vec<String> = url
-        .split(',')
-        .map(|url| url.trim().trim_end_matches('/').to_owned())
-        .filter(|url| !url.is_empty())
-        .collect();
+    let mut endpoints: Vec<String> =
+        url.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).filter(|url| !url.is_empty()).collect();
     for other in known.into_iter().flat_map(|login| &login.endpoints) {
         if !endpoints.contains(other) {
             endpoints.push(other.clone());
@@ -187,14 +156,9 @@ pub(crate) fn read_authority(path: &Path) -> CommandResult<String> {
         return Ok(text.to_owned());
     }
     let mut text = String::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(AUTHORITY_MAX_BYTES).read_to_string(&mut text))
-        .map_err(|error| {
-            CommandError::file(
-                format!("read the authority's certificate in {}", path.display()),
-                &error,
-            )
-        })?;
+    std::fs::File::open(path).and_then(|file| file.take(AUTHORITY_MAX_BYTES).read_to_string(&mut text)).map_err(
+        |error| CommandError::file(format!("read the authority's certificate in {}", path.display()), &error),
+    )?;
     Ok(text)
 }
 
@@ -207,14 +171,12 @@ pub(crate) async fn refresh(client: &Client, url: &str) {
         return;
     };
     let answered = Some(client.last_endpoint()).filter(|endpoint| endpoint != url);
-    let has_switched = logins
-        .get_mut(url)
-        .is_some_and(|login| std::mem::replace(&mut login.answered, answered.clone()) != answered);
+    let has_switched =
+        logins.get_mut(url).is_some_and(|login| std::mem::replace(&mut login.answered, answered.clone()) != answered);
     let is_fresh = logins.get(url).is_none_or(|login| {
         let is_recent = now().since(login.refreshed) < ENDPOINTS_AGE;
         // Through a router, the cluster names no pacemakers.
-        let is_through_router =
-            login.endpoints.is_empty() && login.refreshed > Timestamp::default();
+        let is_through_router = login.endpoints.is_empty() && login.refreshed > Timestamp::default();
         login.authority.is_none() || is_through_router || (is_recent && login.endpoints.len() > 1)
     });
     if is_fresh && !has_switched {

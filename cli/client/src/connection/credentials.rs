@@ -53,11 +53,7 @@ pub(crate) struct Login {
 impl Login {
     /// A login without known pacemakers.
     pub(crate) fn new(token: String, authority: Option<String>) -> Self {
-        Self {
-            token,
-            authority,
-            ..Self::default()
-        }
+        Self { token, authority, ..Self::default() }
     }
 }
 
@@ -94,18 +90,13 @@ impl Logins {
             return Err(CommandError::new(
                 crate::error::code::FILE,
                 action(),
-                format!(
-                    "the file has {} bytes, which is too large for logins",
-                    metadata.len()
-                ),
+                format!("the file has {} bytes, which is too large for logins", metadata.len()),
             ));
         }
         let text = fs::read(path).map_err(|error| CommandError::file(action(), &error))?;
         serde_json::from_slice(&text).map_err(|error| {
-            CommandError::damaged(action(), &error).next(format!(
-                "correct or remove {}, and log in again",
-                path.display()
-            ))
+            CommandError::damaged(action(), &error)
+                .next(format!("correct or remove {}, and log in again", path.display()))
         })
     }
 
@@ -117,9 +108,7 @@ impl Logins {
         if let Some(login) = login {
             self.clusters.insert(url.clone(), login);
         }
-        self.current
-            .replace(url.clone())
-            .filter(|before| *before != url)
+        self.current.replace(url.clone()).filter(|before| *before != url)
     }
 
     /// Forgets a cluster.
@@ -133,8 +122,7 @@ impl Logins {
 
     /// The login for a URL; for a comma-separated list, the first one found.
     pub(crate) fn get(&self, url: &str) -> Option<&Login> {
-        url.split(',')
-            .find_map(|url| self.clusters.get(&normalize_url(url.trim())))
+        url.split(',').find_map(|url| self.clusters.get(&normalize_url(url.trim())))
     }
 
     /// What to do about a URL without a token. Using another port of a known machine is an easy mistake.
@@ -143,8 +131,7 @@ impl Logins {
             let url = url.replacen("://localhost:", "://127.0.0.1:", 1);
             url.rsplit_once(':').map(|(host, _)| host.to_owned())
         };
-        let log_in =
-            format!("`pm login {url}`, with --user NAME or --token-stdin; or set PM_TOKEN");
+        let log_in = format!("`pm login {url}`, with --user NAME or --token-stdin; or set PM_TOKEN");
         let mut known = self.clusters.keys();
         match known.find(|known| host(known) == host(url)) {
             Some(known) => format!(
@@ -155,16 +142,8 @@ impl Logins {
     }
 
     /// Stores the URLs of a login's pacemakers. Returns false if there is no such login.
-    pub(crate) fn update_endpoints(
-        &mut self,
-        url: &str,
-        endpoints: Vec<String>,
-        now: Timestamp,
-    ) -> bool {
-        let found = url
-            .split(',')
-            .map(|url| normalize_url(url.trim()))
-            .find(|url| self.clusters.contains_key(url));
+    pub(crate) fn update_endpoints(&mut self, url: &str, endpoints: Vec<String>, now: Timestamp) -> bool {
+        let found = url.split(',').map(|url| normalize_url(url.trim())).find(|url| self.clusters.contains_key(url));
         let Some(login) = found.and_then(|url| self.clusters.get_mut(&url)) else {
             return false;
         };
@@ -200,12 +179,8 @@ fn path() -> CommandResult<PathBuf> {
         .map(PathBuf::from)
         .or_else(|| not_empty("HOME").map(|home| PathBuf::from(home).join(".config")))
         .ok_or_else(|| {
-            CommandError::new(
-                crate::error::code::FILE,
-                "find your logins",
-                "neither XDG_CONFIG_HOME nor HOME is set",
-            )
-            .next("set one of them, or use PM_URL and PM_TOKEN")
+            CommandError::new(crate::error::code::FILE, "find your logins", "neither XDG_CONFIG_HOME nor HOME is set")
+                .next("set one of them, or use PM_URL and PM_TOKEN")
         })?;
     Ok(base.join("paasmaker").join("login.json"))
 }
@@ -222,14 +197,8 @@ mod tests {
     fn choosing_a_cluster_keeps_the_tokens_of_the_others() {
         let mut logins = Logins::default();
         assert_eq!(logins.choose("http://one:1/", Some(login("a"))), None);
-        assert_eq!(
-            logins.choose("http://two:2", Some(login("b"))),
-            Some("http://one:1".to_owned())
-        );
-        assert_eq!(
-            logins.get("http://one:1").map(|login| login.token.as_str()),
-            Some("a")
-        );
+        assert_eq!(logins.choose("http://two:2", Some(login("b"))), Some("http://one:1".to_owned()));
+        assert_eq!(logins.get("http://one:1").map(|login| login.token.as_str()), Some("a"));
         assert_eq!(logins.current.as_deref(), Some("http://two:2"));
     }
 
@@ -240,15 +209,8 @@ mod tests {
 
         for typed in ["http://127.0.0.1:4253", "http://localhost:4253"] {
             let advice = logins.advice(typed);
-            assert!(
-                advice.starts_with("you are logged in to http://127.0.0.1:4250"),
-                "{advice}"
-            );
+            assert!(advice.starts_with("you are logged in to http://127.0.0.1:4250"), "{advice}");
         }
-        assert!(
-            logins
-                .advice("http://10.0.0.1:4253")
-                .starts_with("`pm login")
-        );
+        assert!(logins.advice("http://10.0.0.1:4253").starts_with("`pm login"));
     }
 }

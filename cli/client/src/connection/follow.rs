@@ -29,11 +29,7 @@ pub(crate) const INTERRUPTED: u8 = 130;
 /// Follows a job to its end. `action` completes "could not …".
 ///
 /// If the job fails or is aborted, the error has the step, the reason and the output.
-pub(crate) async fn follow(
-    connection: &Connection,
-    job: JobId,
-    action: &str,
-) -> CommandResult<JobView> {
+pub(crate) async fn follow(connection: &Connection, job: JobId, action: &str) -> CommandResult<JobView> {
     let (output, parts) = (JobOutput::new(connection, job), Parts::new(connection));
     let mut shown = StepsShown::default();
     let view = tokio::select! {
@@ -79,9 +75,7 @@ fn interruption(job: JobId, action: &str) -> CommandError {
         format!("wait to {action}"),
         "it was interrupted; the job continues in the cluster",
     )
-    .next(format!(
-        "`pm job follow {job}` shows its progress, and `pm job abort {job}` undoes what can be undone"
-    ))
+    .next(format!("`pm job follow {job}` shows its progress, and `pm job abort {job}` undoes what can be undone"))
     .job(job)
     .exit_code(INTERRUPTED)
 }
@@ -98,28 +92,17 @@ fn failure(connection: &Connection, view: &JobView, action: &str) -> CommandErro
     } else {
         format!("{message} ({failure_code})")
     };
-    let separator = if connection.output.is_json() {
-        "; "
-    } else {
-        NEXT_LINE
-    };
-    let steps = view
-        .next_steps
-        .iter()
-        .map(|step| format!("`{}` {}", step.command, step.purpose));
+    let separator = if connection.output.is_json() { "; " } else { NEXT_LINE };
+    let steps = view.next_steps.iter().map(|step| format!("`{}` {}", step.command, step.purpose));
     // Older clusters name none.
     let steps = steps
         .reduce(|first, second| format!("{first}{separator}{second}"))
         .unwrap_or_else(|| format!("`pm why job:{job}` explains the failure"));
     let cause = error_line(&failure.output_tail).map(|line| line + "\n");
     let leftovers = view.job.describe_leftovers();
-    let mut error = CommandError::new(
-        code::JOB_FAILED,
-        action,
-        cause.unwrap_or_default() + &reason,
-    )
-    .next(format!("{steps}{separator}{leftovers}"))
-    .job(job);
+    let mut error = CommandError::new(code::JOB_FAILED, action, cause.unwrap_or_default() + &reason)
+        .next(format!("{steps}{separator}{leftovers}"))
+        .job(job);
     (error.story, error.next_steps) = (view.story.clone(), view.next_steps.clone());
     error.output.clone_from(&failure.output_tail);
     error.failure = Some(failure.clone().with_released_step(view.job.kind));
@@ -149,16 +132,12 @@ async fn follow_steps(
             }
             Err(error) if error.is_unreachable() => {
                 let since = *silent_since.get_or_insert_with(|| {
-                    connection.inform(
-                        "the cluster does not respond; trying again (the job continues there)",
-                    );
+                    connection.inform("the cluster does not respond; trying again (the job continues there)");
                     Instant::now()
                 });
                 if since.elapsed() > UNREACHABLE_LIMIT {
                     return Err(CommandError::api(action, &connection.url, &error)
-                        .next(format!(
-                            "run `pm job follow {job}` once the cluster responds again"
-                        ))
+                        .next(format!("run `pm job follow {job}` once the cluster responds again"))
                         .job(job));
                 }
                 host::delay(output::RETRY_INTERVAL).await;
@@ -231,9 +210,7 @@ pub(crate) fn step_line(step: &Step) -> String {
         (Some(started), Some(ended)) => ended.since(started).rounded(),
         (Some(_) | None, _) => String::new(),
     };
-    format!("  {:<10} {mark:<8}{took}", step.name.label())
-        .trim_end()
-        .to_owned()
+    format!("  {:<10} {mark:<8}{took}", step.name.label()).trim_end().to_owned()
 }
 
 /// The streams of output never return.

@@ -57,10 +57,7 @@ fn heading(gone: &GoneInstance, view: &ApplicationView) -> String {
 async fn read(connection: &Connection, instance: InstanceId) -> Option<Vec<String>> {
     let read = async |lines| {
         let position = LogPosition::LastLines(lines);
-        let chunk = connection
-            .client
-            .instance_log(instance, position, false)
-            .await;
+        let chunk = connection.client.instance_log(instance, position, false).await;
         chunk.ok()
     };
     let chunk = read(LINES).await?;

@@ -21,10 +21,7 @@ pub(crate) async fn warn_if_new(connection: &Connection, name: &ApplicationName)
         found.await.ok()
     };
     let is_match = |view: &ApplicationView| name.is_same(&view.name);
-    if list(Some(name))
-        .await
-        .is_none_or(|found| found.iter().any(is_match))
-    {
+    if list(Some(name)).await.is_none_or(|found| found.iter().any(is_match)) {
         return;
     }
     let Some(all) = list(None).await.filter(|all| !all.iter().any(is_match)) else {
@@ -35,7 +32,5 @@ pub(crate) async fn warn_if_new(connection: &Connection, name: &ApplicationName)
         let typed = with_workspace(name.as_str(), workspace);
         format!(" Did you mean `{suggestion}`? Then undo this with `pm app delete {typed}`.")
     });
-    connection.inform(&format!(
-        "There is no application `{name}` in workspace `{workspace}` yet.{suggestion}"
-    ));
+    connection.inform(&format!("There is no application `{name}` in workspace `{workspace}` yet.{suggestion}"));
 }

@@ -16,11 +16,7 @@ pub(crate) async fn when_idle<T>(
 ) -> CommandResult<T> {
     loop {
         let answer = send().await;
-        if !answer
-            .as_ref()
-            .is_err_and(|error| error.code == ProblemCode::Busy)
-            || connection.review.is_dry_run
-        {
+        if !answer.as_ref().is_err_and(|error| error.code == ProblemCode::Busy) || connection.review.is_dry_run {
             return answer;
         }
         // The job may have ended in the meantime.
@@ -31,14 +27,8 @@ pub(crate) async fn when_idle<T>(
 }
 
 /// Waits for the end of a job of an application, and says so.
-pub(crate) async fn wait_for(
-    connection: &Connection,
-    name: &ApplicationName,
-    job: JobId,
-) -> CommandResult {
-    connection.inform(&format!(
-        "waiting for job {job} of `{name}` to finish (`pm job abort {job}` aborts it)"
-    ));
+pub(crate) async fn wait_for(connection: &Connection, name: &ApplicationName, job: JobId) -> CommandResult {
+    connection.inform(&format!("waiting for job {job} of `{name}` to finish (`pm job abort {job}` aborts it)"));
     let mut after = Generation(0);
     loop {
         let view = connection.client.watch_job(job, after).await;

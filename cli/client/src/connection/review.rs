@@ -40,16 +40,10 @@ impl Connection {
         body: &B::Value,
         action: &str,
     ) -> CommandResult<Option<DryRun>> {
-        match self
-            .client
-            .dry_run(endpoint, &endpoint.path_to(&names), body)
-            .await
-        {
+        match self.client.dry_run(endpoint, &endpoint.path_to(&names), body).await {
             Err(error)
                 if !self.review.is_dry_run
-                    && error
-                        .problem()
-                        .is_some_and(|problem| problem.code == ProblemCode::PathNotFound) =>
+                    && error.problem().is_some_and(|problem| problem.code == ProblemCode::PathNotFound) =>
             {
                 Ok(None)
             }
@@ -69,10 +63,7 @@ impl Connection {
         if !(self.review.is_dry_run || endpoint.is_compared && self.shows_comparisons()) {
             return Ok(None);
         }
-        let dry_run = self
-            .compare(endpoint, names, body, action)
-            .await?
-            .unwrap_or_default();
+        let dry_run = self.compare(endpoint, names, body, action).await?.unwrap_or_default();
         self.ask_for_consent(&dry_run, action)?;
         Ok(self.asks().then_some(dry_run.id).flatten())
     }
@@ -87,14 +78,9 @@ impl Connection {
         action: &str,
     ) -> CommandResult<JobStarted> {
         loop {
-            let confirms = self
-                .confirm(endpoint, application, &request(None), action)
-                .await?;
+            let confirms = self.confirm(endpoint, application, &request(None), action).await?;
             let (body, key) = (request(confirms), idempotency_key()?);
-            let started = self
-                .client
-                .change(endpoint, application, &body, Some(&key))
-                .await;
+            let started = self.client.change(endpoint, application, &body, Some(&key)).await;
             match started.map_err(self.failed(action)) {
                 Err(error) if error.code == ProblemCode::ComparisonStale => self.inform(STALE),
                 started => return started,
@@ -109,10 +95,7 @@ impl Connection {
 
     /// False for a script that gets JSON, whose stderr is reserved for an error.
     pub(crate) fn shows_comparisons(&self) -> bool {
-        self.review.is_dry_run
-            || !self.output.is_json()
-            || self.asks()
-            || self.confirms.borrow().is_some()
+        self.review.is_dry_run || !self.output.is_json() || self.asks() || self.confirms.borrow().is_some()
     }
 
     /// Shows a comparison, and asks if it has a warning.
@@ -122,35 +105,17 @@ impl Connection {
             return Ok(());
         }
         let id = comparison_id(&dry_run.comparison);
-        if self
-            .confirms
-            .borrow()
-            .as_ref()
-            .is_some_and(|confirmed| confirmed != id.as_str())
-        {
-            let mut error = CommandError::new(
-                code::NOT_CONFIRMED,
-                action,
-                "it has a warning that was not confirmed",
-            );
+        if self.confirms.borrow().as_ref().is_some_and(|confirmed| confirmed != id.as_str()) {
+            let mut error = CommandError::new(code::NOT_CONFIRMED, action, "it has a warning that was not confirmed");
             error.story.comparison.clone_from(&dry_run.comparison);
             return Err(error);
         } else if !self.asks() {
             return Ok(());
         }
         self.progress.clear();
-        let mut lines = if self.output.is_json() {
-            describe(&dry_run.comparison)
-        } else {
-            Vec::new()
-        };
+        let mut lines = if self.output.is_json() { describe(&dry_run.comparison) } else { Vec::new() };
         lines.push("This change needs your consent.".to_owned());
-        confirm::ask(
-            &lines.join("\n"),
-            "yes",
-            action,
-            "to skip the question, add --yes",
-        )
+        confirm::ask(&lines.join("\n"), "yes", action, "to skip the question, add --yes")
     }
 
     /// Prints a comparison as progress. That of a dry run is its result, and ends the verb.
@@ -179,8 +144,7 @@ impl Connection {
 fn simplify(effect: &mut Difference) {
     /// The length of the ID of code that has no commit.
     const DIGEST_LENGTH: usize = 16;
-    let is_digest =
-        |word: &str| word.len() == DIGEST_LENGTH && u64::from_str_radix(word, 16).is_ok();
+    let is_digest = |word: &str| word.len() == DIGEST_LENGTH && u64::from_str_radix(word, 16).is_ok();
     effect.text = match (effect.part, effect.risk, effect.name.split_once('/')) {
         (Part::Code, None, _) if effect.text.split(' ').any(is_digest) => {
             let is_replaced = effect.text.contains('→');
@@ -211,23 +175,14 @@ pub(crate) fn describe(comparison: &[Difference]) -> Vec<String> {
 
 /// A heading for each application of a comparison, and its effects. The warnings come last, next to the question.
 fn groups(comparison: &[Difference]) -> impl Iterator<Item = (String, Vec<PlanItem>)> {
-    let groups = comparison.chunk_by(|first, second| {
-        (&first.workspace, &first.application) == (&second.workspace, &second.application)
-    });
+    let groups = comparison
+        .chunk_by(|first, second| (&first.workspace, &first.application) == (&second.workspace, &second.application));
     groups.map(|group| {
-        let (warnings, others): (Vec<_>, Vec<_>) =
-            group.iter().partition(|effect| effect.needs_consent());
-        let others = others.iter().map(|effect| PlanItem {
-            kind: PlanItemKind::Conclusion,
-            ..PlanItem::notice(&effect.text)
-        });
-        let warnings = warnings
-            .iter()
-            .map(|effect| PlanItem::warning(&effect.text));
-        let heading = format!(
-            "changes to {}/{}:",
-            group[0].workspace, group[0].application
-        );
+        let (warnings, others): (Vec<_>, Vec<_>) = group.iter().partition(|effect| effect.needs_consent());
+        let others =
+            others.iter().map(|effect| PlanItem { kind: PlanItemKind::Conclusion, ..PlanItem::notice(&effect.text) });
+        let warnings = warnings.iter().map(|effect| PlanItem::warning(&effect.text));
+        let heading = format!("changes to {}/{}:", group[0].workspace, group[0].application);
         (heading, others.chain(warnings).collect())
     })
 }
@@ -243,21 +198,12 @@ mod tests {
         let commits = "code: commit 788973d0 → commit 1e165cf2";
         for (part, name, text, expected) in [
             ("code", "", "code: 788973d06bf44517", "code: added"),
-            (
-                "code",
-                "",
-                "code: 788973d06bf44517 → 1e165cf2def8fc0d",
-                "code: changed",
-            ),
+            ("code", "", "code: 788973d06bf44517 → 1e165cf2def8fc0d", "code: changed"),
             ("code", "", commits, commits),
-            (
-                "process",
-                "web/exclusive",
-                "key `web/exclusive`: changed",
-                "deployment strategy of `web`: changed",
-            ),
+            ("process", "web/exclusive", "key `web/exclusive`: changed", "deployment strategy of `web`: changed"),
         ] {
-            let effect = json!({"workspace": "default", "application": "shop", "part": part, "name": name, "text": text});
+            let effect =
+                json!({"workspace": "default", "application": "shop", "part": part, "name": name, "text": text});
             let mut effect: Difference = serde_json::from_value(effect).unwrap();
 
             simplify(&mut effect);

@@ -38,10 +38,9 @@ fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
         if error.is_incomplete_message() {
             return Some("the server closed the connection before it answered".to_owned());
         }
-        return error.is_parse().then(|| {
-            "the server does not speak plain HTTP: the URL of a cluster begins with https://"
-                .to_owned()
-        });
+        return error
+            .is_parse()
+            .then(|| "the server does not speak plain HTTP: the URL of a cluster begins with https://".to_owned());
     }
     if let Some(error) = cause.downcast_ref::<rustls::Error>() {
         return explain_tls(error);
@@ -50,15 +49,10 @@ fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
     // An error that is wrapped in an IO error is not among its sources.
     let mut inner = error.get_ref();
     while let Some(wrapped) = inner {
-        if let Some(reason) = wrapped
-            .downcast_ref::<rustls::Error>()
-            .and_then(explain_tls)
-        {
+        if let Some(reason) = wrapped.downcast_ref::<rustls::Error>().and_then(explain_tls) {
             return Some(reason);
         }
-        inner = wrapped
-            .downcast_ref::<io::Error>()
-            .and_then(io::Error::get_ref);
+        inner = wrapped.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
     }
     match error.kind() {
         ErrorKind::ConnectionRefused => Some("nothing listens on that port".to_owned()),
@@ -69,18 +63,16 @@ fn explain_known(cause: &(dyn Error + 'static)) -> Option<String> {
         ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof => {
             Some("the connection was closed immediately".to_owned())
         }
-        _ if error.to_string().contains("lookup address") => {
-            Some("the hostname could not be resolved".to_owned())
-        }
+        _ if error.to_string().contains("lookup address") => Some("the hostname could not be resolved".to_owned()),
         _ => error.raw_os_error().map(|_| reason(error)),
     }
 }
 
 fn explain_tls(error: &rustls::Error) -> Option<String> {
     match error {
-        rustls::Error::InvalidMessage(_) => Some(
-            "the server does not speak TLS: the URL of `pm dev` begins with http://".to_owned(),
-        ),
+        rustls::Error::InvalidMessage(_) => {
+            Some("the server does not speak TLS: the URL of `pm dev` begins with http://".to_owned())
+        }
         rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => Some("its certificate is for another hostname".to_owned()),
@@ -115,11 +107,7 @@ mod tests {
             read
         });
 
-        assert!(
-            request_error(url.clone())
-                .await
-                .contains("begins with https://")
-        );
+        assert!(request_error(url.clone()).await.contains("begins with https://"));
         assert!(server.join().unwrap() > 0);
         assert_eq!(request_error(url).await, "nothing listens on that port");
     }
@@ -142,16 +130,10 @@ mod tests {
     #[test]
     fn tls_failures_are_explained() {
         let wrapped = |error: rustls::Error| io::Error::new(ErrorKind::InvalidData, error);
-        let not_tls = wrapped(rustls::Error::InvalidMessage(
-            rustls::InvalidMessage::InvalidContentType,
-        ));
-        let untrusted = wrapped(rustls::Error::InvalidCertificate(
-            CertificateError::UnknownIssuer,
-        ));
+        let not_tls = wrapped(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType));
+        let untrusted = wrapped(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer));
 
-        let nested = io::Error::other(wrapped(rustls::Error::InvalidCertificate(
-            CertificateError::NotValidForName,
-        )));
+        let nested = io::Error::other(wrapped(rustls::Error::InvalidCertificate(CertificateError::NotValidForName)));
 
         assert!(cause_of(&nested).contains("another hostname"));
         assert!(cause_of(&not_tls).contains("begins with http://"));

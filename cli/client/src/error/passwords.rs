@@ -52,10 +52,7 @@ mod tests {
         for password in ["x", "1234", "a/b", "a@b/c", "a#b?c", "a:b", "a\"b", "ä"] {
             let text = format!("`https://me:{password}@a.test:8/x,redis://:{password}@b.test`");
 
-            assert_eq!(
-                mask_url_passwords(&text),
-                "`https://me:•••@a.test:8/x,redis://:•••@b.test`"
-            );
+            assert_eq!(mask_url_passwords(&text), "`https://me:•••@a.test:8/x,redis://:•••@b.test`");
         }
     }
 

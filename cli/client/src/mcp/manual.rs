@@ -24,43 +24,25 @@ pub(super) fn tool() -> Value {
 
 /// A page by its path, or else the sections that have the most of these words.
 pub(super) fn look_up(query: &str) -> String {
-    let query = Some(query.trim())
-        .filter(|query| !query.is_empty())
-        .unwrap_or("docs/README.md");
+    let query = Some(query.trim()).filter(|query| !query.is_empty()).unwrap_or("docs/README.md");
     let manual = Program::current().manual;
     let name = query.trim_start_matches(['.', '/']);
-    if let Some((_, text)) = manual
-        .pages()
-        .find(|(path, _)| *path == name || path.strip_prefix("docs/") == Some(name))
+    if let Some((_, text)) = manual.pages().find(|(path, _)| *path == name || path.strip_prefix("docs/") == Some(name))
     {
         return format!("{text:.TEXT_MAX_CHARACTERS$}");
     }
-    let words: Vec<String> = query
-        .split_whitespace()
-        .take(WORDS_MAX)
-        .map(str::to_lowercase)
-        .collect();
-    let sections = manual
-        .pages()
-        .flat_map(|(path, text)| text.split("\n## ").map(move |section| (path, section)));
+    let words: Vec<String> = query.split_whitespace().take(WORDS_MAX).map(str::to_lowercase).collect();
+    let sections = manual.pages().flat_map(|(path, text)| text.split("\n## ").map(move |section| (path, section)));
     let scored = sections.map(|(path, section)| {
         let lower = section.to_lowercase();
         let count = |text: &str| words.iter().filter(|word| text.contains(*word)).count();
         let in_title = count(path) + count(lower.lines().next().unwrap_or_default());
-        (
-            (Reverse((count(&lower), in_title)), section.len()),
-            path,
-            section,
-        )
+        ((Reverse((count(&lower), in_title)), section.len()), path, section)
     });
-    let mut found: Vec<_> = scored
-        .filter(|((Reverse((count, _)), _), ..)| *count > 0)
-        .collect();
+    let mut found: Vec<_> = scored.filter(|((Reverse((count, _)), _), ..)| *count > 0).collect();
     found.sort_unstable();
     let best = found.iter().take(SECTIONS_MAX);
-    let text: String = best
-        .map(|(_, path, section)| format!("From {path}:\n{section}\n\n"))
-        .collect();
+    let text: String = best.map(|(_, path, section)| format!("From {path}:\n{section}\n\n")).collect();
     if text.is_empty() {
         return "The manual has none of these words.".to_owned();
     }

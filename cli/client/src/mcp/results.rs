@@ -30,15 +30,11 @@ impl Presenter {
         let mut lines: Vec<&str> = stderr.lines().collect();
         let last = parse(lines.last().unwrap_or(&""));
         if let Some(error) = last["error"].as_object() {
-            let fields = error
-                .iter()
-                .map(|(key, field)| (key, self.fit(field.clone(), DETAIL_MAX_BYTES)));
+            let fields = error.iter().map(|(key, field)| (key, self.fit(field.clone(), DETAIL_MAX_BYTES)));
             result["errors"] = json!({ "error": fields.collect::<Value>() });
             lines.pop();
         }
-        let notes = lines
-            .iter()
-            .filter_map(|line| line.strip_prefix("protected: "));
+        let notes = lines.iter().filter_map(|line| line.strip_prefix("protected: "));
         let points = notes.filter(|note| note.contains("--restore"));
         result["points"] = self.fit(points.collect(), DETAIL_MAX_BYTES);
         result["progress"] = json!(self.text(&lines.join("\n")));
@@ -118,10 +114,7 @@ mod tests {
 
         let mut lines: Vec<&str> = result["output"].as_str().unwrap().lines().collect();
         lines.dedup();
-        assert_eq!(
-            lines,
-            ["first", "ééé", "[the middle is left out]", "ééé", "last"]
-        );
+        assert_eq!(lines, ["first", "ééé", "[the middle is left out]", "ééé", "last"]);
     }
 
     /// B18

@@ -13,21 +13,11 @@ use package::BuildContext;
 const HIDDEN_LISTED: usize = 5;
 
 /// The builder's own arguments. The architecture of the node is not known yet.
-const PLATFORM: [(&str, &str); 3] = [
-    ("TARGETOS", "linux"),
-    ("TARGETARCH", "*"),
-    ("TARGETPLATFORM", "linux/*"),
-];
+const PLATFORM: [(&str, &str); 3] = [("TARGETOS", "linux"), ("TARGETARCH", "*"), ("TARGETPLATFORM", "linux/*")];
 
 /// The context of an image that is built. The build reports a Dockerfile that cannot be read.
 pub(crate) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildContext> {
-    let ImageSource::Dockerfile {
-        context,
-        file,
-        arguments,
-        ..
-    } = image
-    else {
+    let ImageSource::Dockerfile { context, file, arguments, .. } = image else {
         return None;
     };
     let bytes = fs::read(source.join(file)).ok()?;
@@ -37,8 +27,7 @@ pub(crate) fn build_context(source: &Path, image: &ImageSource) -> Option<BuildC
 
 /// The sources of `COPY` and `ADD` in all stages. URLs and here-documents are among them, but match no file.
 fn copied_patterns(dockerfile: &str, arguments: &BTreeMap<String, String>) -> Vec<String> {
-    let mut variables =
-        BTreeMap::from(PLATFORM.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let mut variables = BTreeMap::from(PLATFORM.map(|(name, value)| (name.to_owned(), value.to_owned())));
     let mut patterns = Vec::new();
     for instruction in parse(dockerfile) {
         let text = instruction.arguments.as_str();
@@ -58,14 +47,9 @@ fn copied_patterns(dockerfile: &str, arguments: &BTreeMap<String, String>) -> Ve
                     variables.extend(value.map(|value| (name.to_owned(), value)));
                 }
             }
-            "COPY" | "ADD"
-                if !instruction
-                    .flags
-                    .iter()
-                    .any(|flag| flag.starts_with("--from=")) =>
-            {
-                let mut paths: Vec<String> = serde_json::from_str(text)
-                    .unwrap_or_else(|_| words(text).map(str::to_owned).collect());
+            "COPY" | "ADD" if !instruction.flags.iter().any(|flag| flag.starts_with("--from=")) => {
+                let mut paths: Vec<String> =
+                    serde_json::from_str(text).unwrap_or_else(|_| words(text).map(str::to_owned).collect());
                 // The last path is the destination.
                 paths.pop();
                 patterns.extend(paths.iter().map(|path| expand(path, &variables)));
@@ -77,10 +61,7 @@ fn copied_patterns(dockerfile: &str, arguments: &BTreeMap<String, String>) -> Ve
 }
 
 fn expand(word: &str, variables: &BTreeMap<String, String>) -> String {
-    interpolate(&template(word, QUOTES), &|name| {
-        variables.get(name).cloned()
-    })
-    .text
+    interpolate(&template(word, QUOTES), &|name| variables.get(name).cloned()).text
 }
 
 /// Names the `hidden` paths that `docker build` would get, except for Python's bytecode, which no build needs.
@@ -129,8 +110,7 @@ mod tests {
         let source = tempfile::tempdir().unwrap();
         fs::write(source.path().join(".dockerignore"), "logs").unwrap();
         let context = BuildContext::read(source.path(), ".", "Dockerfile", &[]);
-        let hidden =
-            [".env", "a.pyc", "a/__pycache__", "logs/today", "src/logs"].map(PathBuf::from);
+        let hidden = [".env", "a.pyc", "a/__pycache__", "logs/today", "src/logs"].map(PathBuf::from);
 
         let notice = hidden_notice(&hidden, &[context]).unwrap();
 

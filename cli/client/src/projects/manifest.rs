@@ -45,32 +45,18 @@ impl Manifest {
     /// The same manifest for an application with another name.
     pub(crate) fn renamed(self, name: &ApplicationName, action: &str) -> CommandResult<Self> {
         let text = manifest::renamed(&self.text, name).unwrap_or_default();
-        let checked = manifest::parse(&text)
-            .ok()
-            .filter(|checked| checked.spec.application == *name);
+        let checked = manifest::parse(&text).ok().filter(|checked| checked.spec.application == *name);
         let checked = checked.ok_or_else(|| {
-            CommandError::new(
-                code::MANIFEST_INVALID,
-                action,
-                "could not replace the name in the manifest",
-            )
-            .next("write it there without escapes or aliases")
+            CommandError::new(code::MANIFEST_INVALID, action, "could not replace the name in the manifest")
+                .next("write it there without escapes or aliases")
         })?;
-        Ok(Self {
-            text,
-            checked,
-            ..self
-        })
+        Ok(Self { text, checked, ..self })
     }
 }
 
 /// Reads and checks the manifest at `path`, which is a file or a directory with a `manifest.yml`. `name` is the name
 /// that the application must have, if one was given.
-pub(crate) fn read(
-    action: &str,
-    path: &Path,
-    name: Option<&ApplicationName>,
-) -> CommandResult<Manifest> {
+pub(crate) fn read(action: &str, path: &Path, name: Option<&ApplicationName>) -> CommandResult<Manifest> {
     let failed = |error: &std::io::Error| {
         let action = format!("{action} ({})", path.display());
         CommandError::file(action, error)
@@ -81,9 +67,7 @@ pub(crate) fn read(
             let text = path.to_string_lossy();
             let error = CommandError::new(code::FILE, action, format!("there is no {text}"));
             return Err(if is_reference(&text) && !text.contains('.') {
-                error.next(format!(
-                    "for an image, add its tag: `pm deploy {text}:latest`"
-                ))
+                error.next(format!("for an image, add its tag: `pm deploy {text}:latest`"))
             } else {
                 error
             });
@@ -103,24 +87,18 @@ pub(crate) fn read(
     let length = fs::metadata(&path).map_err(|error| failed(&error))?.len();
     if length > MANIFEST_MAX_BYTES as u64 {
         let path = path.display();
-        let reason =
-            format!("{path} has {length} bytes; a manifest has at most {MANIFEST_MAX_BYTES}");
+        let reason = format!("{path} has {length} bytes; a manifest has at most {MANIFEST_MAX_BYTES}");
         return Err(CommandError::new(code::MANIFEST_INVALID, action, reason));
     }
     let bytes = fs::read(&path).map_err(|error| failed(&error))?;
-    let refused = |text: &str, faults: Vec<Fault>| {
-        CommandError::faults(code::MANIFEST_INVALID, action, &path, text, faults)
-    };
-    let text = common::text::decode(&bytes)
-        .map_err(|unread| refused(&unread.readable.clone(), vec![unread.into()]))?;
+    let refused =
+        |text: &str, faults: Vec<Fault>| CommandError::faults(code::MANIFEST_INVALID, action, &path, text, faults);
+    let text = common::text::decode(&bytes).map_err(|unread| refused(&unread.readable.clone(), vec![unread.into()]))?;
     let mut checked = manifest::parse(&text).map_err(|faults| refused(&text, faults))?;
     checked.notices.splice(0..0, notice);
     let declared = &checked.spec.application;
     if let Some(name) = name.filter(|name| !name.is_same(declared.as_str())) {
-        let reason = format!(
-            "{} is the manifest of `{declared}`, not of `{name}`",
-            path.display()
-        );
+        let reason = format!("{} is the manifest of `{declared}`, not of `{name}`", path.display());
         let next = format!("change the `name` in it, or run `pm deploy --as {name}`");
         return Err(CommandError::new(code::MANIFEST_INVALID, action, reason).next(next));
     }
@@ -142,18 +120,10 @@ pub(crate) fn detect(
     options: RecognitionOptions<'_>,
 ) -> CommandResult<Manifest> {
     let detected = recognise(directory, name, options);
-    let detected =
-        detected.map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
+    let detected = detected.map_err(|error| CommandError::new(code::FILE, action, error.to_string()))?;
     let path = directory.join(MANIFEST_FILE);
-    let mut checked = manifest::parse(&detected.manifest).map_err(|faults| {
-        CommandError::faults(
-            code::MANIFEST_INVALID,
-            action,
-            &path,
-            &detected.manifest,
-            faults,
-        )
-    })?;
+    let mut checked = manifest::parse(&detected.manifest)
+        .map_err(|faults| CommandError::faults(code::MANIFEST_INVALID, action, &path, &detected.manifest, faults))?;
     for message in detected.notices() {
         checked.notices.push(Notice::general("", message));
     }
@@ -168,17 +138,13 @@ pub(crate) fn detect(
 }
 
 /// Finds the manifest in a directory, with a notice if there are two.
-pub(crate) fn find(
-    action: &str,
-    directory: &Path,
-) -> CommandResult<Option<(PathBuf, Option<Notice>)>> {
+pub(crate) fn find(action: &str, directory: &Path) -> CommandResult<Option<(PathBuf, Option<Notice>)>> {
     let (default, other) = (directory.join(MANIFEST_FILE), directory.join(OTHER_FILE));
     match (may_be_ours(&default), may_be_ours(&other)) {
         (true, false) => Ok(Some((default, None))),
         (false, true) => Ok(Some((other, None))),
         (true, true) => {
-            let message =
-                format!("{OTHER_FILE} in the same directory is ignored; remove one of them");
+            let message = format!("{OTHER_FILE} in the same directory is ignored; remove one of them");
             let notice = Notice::general("", message);
             Ok(Some((default, Some(notice))))
         }
@@ -232,10 +198,7 @@ fn similar_file(directory: &Path) -> Option<String> {
 pub(crate) fn notice_item(path: &Path, notice: &Notice) -> PlanItem {
     let mut item = PlanItem::notice(&notice.message);
     if !notice.path.is_empty() {
-        (item.line, item.text) = (
-            Some(notice.line),
-            format!("{}: {}", notice.path, notice.message),
-        );
+        (item.line, item.text) = (Some(notice.line), format!("{}: {}", notice.path, notice.message));
     }
     if item.line.is_some() || !path.is_dir() {
         item.file = Some(path.display().to_string());
@@ -276,20 +239,12 @@ instances: []
             (name.to_owned(), manifest.checked.notices)
         };
 
-        assert_eq!(
-            read_in(&[MANIFEST_FILE]),
-            (MANIFEST_FILE.to_owned(), vec![])
-        );
+        assert_eq!(read_in(&[MANIFEST_FILE]), (MANIFEST_FILE.to_owned(), vec![]));
         assert_eq!(read_in(&[OTHER_FILE]), (OTHER_FILE.to_owned(), vec![]));
         let (name, notices) = read_in(&[MANIFEST_FILE, OTHER_FILE]);
         assert_eq!((name.as_str(), notices.len()), (MANIFEST_FILE, 1));
         let line = notice_line(Path::new(MANIFEST_FILE), &notices[0]);
-        assert!(
-            line.starts_with(
-                "notice: manifest.yml: manifest.yaml in the same directory is ignored"
-            ),
-            "{line}"
-        );
+        assert!(line.starts_with("notice: manifest.yml: manifest.yaml in the same directory is ignored"), "{line}");
     }
 
     #[test]
@@ -305,11 +260,7 @@ instances: []
             assert!(next.starts_with(&format!("rename {name} to")), "{next}");
         }
         let error = read("test", directory(&["manifest.json", "app.py"]).path(), None).unwrap_err();
-        assert!(
-            error.reason.contains("write a Procfile"),
-            "{}",
-            error.reason
-        );
+        assert!(error.reason.contains("write a Procfile"), "{}", error.reason);
     }
 
     #[test]
@@ -354,15 +305,7 @@ instances: []
 
         let error = read("test", directory.path(), None).unwrap_err();
 
-        assert!(
-            error
-                .human()
-                .contains("manifest.yml:2:5: this line has a character")
-        );
-        assert!(
-            error.human().contains("2 | # Gr\u{fffd}\u{fffd}e\n"),
-            "{}",
-            error.human()
-        );
+        assert!(error.human().contains("manifest.yml:2:5: this line has a character"));
+        assert!(error.human().contains("2 | # Gr\u{fffd}\u{fffd}e\n"), "{}", error.human());
     }
 }

@@ -26,16 +26,9 @@ pub(crate) struct Project<'a> {
 
 impl Project<'_> {
     /// Asks for confirmation before another project replaces an application.
-    pub(crate) async fn check(
-        &self,
-        connection: &Connection,
-        name: &ApplicationName,
-        action: &str,
-    ) -> CommandResult {
+    pub(crate) async fn check(&self, connection: &Connection, name: &ApplicationName, action: &str) -> CommandResult {
         let workspace = Some(&connection.workspace);
-        let applications = connection
-            .client
-            .applications(workspace, Some(name.as_str()));
+        let applications = connection.client.applications(workspace, Some(name.as_str()));
         let applications = applications.await.map_err(connection.failed(action))?;
         let known = applications.into_iter().next().map(|found| found.origins);
         let known = known.unwrap_or_default();
@@ -45,12 +38,9 @@ impl Project<'_> {
         if self.is_known(&known) {
             return Ok(());
         }
-        let warning = format!(
-            "`{name}` was deployed from {last}. This is another project, {current}, and would replace it."
-        );
-        let next = format!(
-            "choose another name with --name, or replace the application with `--name {name}`"
-        );
+        let warning =
+            format!("`{name}` was deployed from {last}. This is another project, {current}, and would replace it.");
+        let next = format!("choose another name with --name, or replace the application with `--name {name}`");
         confirm::ask(&warning, name.as_str(), action, &next)
     }
 
@@ -65,9 +55,7 @@ impl Project<'_> {
             return true;
         }
         // Continuous integration clones only the newest commits, so the first one cannot be compared.
-        let has_commit = known
-            .iter()
-            .any(|one| matches!(one, Origin::FirstCommit { .. }));
+        let has_commit = known.iter().any(|one| matches!(one, Origin::FirstCommit { .. }));
         let has_remote = known.iter().any(|one| matches!(one, Origin::Remote { .. }));
         has_commit && !has_remote && self.is_shallow()
     }
@@ -75,9 +63,7 @@ impl Project<'_> {
     /// All origins, the most reliable first. Each is only looked up when needed.
     pub(crate) fn origins(&self) -> impl Iterator<Item = Origin> {
         let all = [Self::remote, Self::first_commit, Self::path];
-        all.into_iter()
-            .filter_map(|find| find(self))
-            .filter(Origin::is_short)
+        all.into_iter().filter_map(|find| find(self)).filter(Origin::is_short)
     }
 
     fn remote(&self) -> Option<Origin> {
@@ -91,9 +77,8 @@ impl Project<'_> {
         let remotes = ["config", "--get-regexp", r"^remote\..*\.url$"];
         let remotes = self.git(&[TRUST_ANY_OWNER, &remotes].concat())?;
         let remotes = remotes.lines().filter_map(|line| line.split_once(' '));
-        let mut remotes: Vec<_> = remotes
-            .filter_map(|(name, url)| Some((name != "remote.origin.url", address(url)?)))
-            .collect();
+        let mut remotes: Vec<_> =
+            remotes.filter_map(|(name, url)| Some((name != "remote.origin.url", address(url)?))).collect();
         remotes.sort_by_key(|(is_other, _)| *is_other);
         let (_, address) = remotes.into_iter().next()?;
         Some(Origin::Remote { address, directory })
@@ -159,10 +144,7 @@ mod tests {
             let directory = self.directory(parent);
             git(&directory, &["init", "--quiet"]);
             for subject in [parent, "second"] {
-                git(
-                    &directory,
-                    &["commit", "--quiet", "--allow-empty", "-m", subject],
-                );
+                git(&directory, &["commit", "--quiet", "--allow-empty", "-m", subject]);
             }
             directory
         }
@@ -185,10 +167,7 @@ mod tests {
     }
 
     fn project(directory: &Path) -> Project<'_> {
-        Project {
-            directory,
-            named: directory,
-        }
+        Project { directory, named: directory }
     }
 
     #[test]
@@ -200,22 +179,11 @@ mod tests {
         let before: Vec<Origin> = project_before.origins().collect();
         assert_eq!(before.len(), 2);
         let clone = projects.shallow_clone("ci", &current);
-        git(
-            &clone,
-            &["remote", "set-url", "origin", "git@A.example:acme/shop.git"],
-        );
+        git(&clone, &["remote", "set-url", "origin", "git@A.example:acme/shop.git"]);
 
         // A shallow clone cannot know the first commit.
         assert!(project(&clone).is_known(&before));
-        git(
-            &current,
-            &[
-                "remote",
-                "add",
-                "origin",
-                "https://me:x@a.example/acme/shop",
-            ],
-        );
+        git(&current, &["remote", "add", "origin", "https://me:x@a.example/acme/shop"]);
         let after = [project(&current).origin().unwrap()];
         assert!(project(&current).is_known(&before));
         assert!(project(&clone).is_known(&after));

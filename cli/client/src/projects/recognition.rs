@@ -10,10 +10,7 @@ use std::sync::LazyLock;
 use common::api::runtimes::RuntimeView;
 use common::id::ApplicationName;
 use common::plan::PlanItem;
-use project::{
-    Approach, ComposeOptions, ComposeSettings, DetectedProject, Existing, Source, Toolchains,
-    Unknown,
-};
+use project::{Approach, ComposeOptions, ComposeSettings, DetectedProject, Existing, Source, Toolchains, Unknown};
 
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::progress::write_stderr;
@@ -94,11 +91,7 @@ pub(crate) fn recognise(
     let source = Source {
         paths: &paths,
         read: &read,
-        has_entries: &|path| {
-            locate(path)
-                .and_then(|path| fs::read_dir(path).ok()?.next())
-                .is_some()
-        },
+        has_entries: &|path| locate(path).and_then(|path| fs::read_dir(path).ok()?.next()).is_some(),
         parse_variables,
         runtimes: options.runtimes,
         toolchains: options.toolchains,
@@ -114,20 +107,13 @@ pub(crate) fn recognise(
     let default_name = member.unwrap_or(&dir_name);
     let name = name.map_or(default_name, ApplicationName::as_str);
     let mut detected = project::recognise(name, &source)?;
-    detected
-        .plan
-        .extend(unreadable.into_inner().into_iter().map(PlanItem::notice));
+    detected.plan.extend(unreadable.into_inner().into_iter().map(PlanItem::notice));
     Ok(detected)
 }
 
 fn parse_variables(text: &str) -> Result<BTreeMap<String, String>, String> {
     let found = node::dotenv::parse(text).map_err(|error| error.to_string())?;
-    Ok(found
-        .variables
-        .into_iter()
-        .map(|(name, value)| (name.to_string(), value))
-        .chain(found.reserved)
-        .collect())
+    Ok(found.variables.into_iter().map(|(name, value)| (name.to_string(), value)).chain(found.reserved).collect())
 }
 
 /// The flags that choose which files of a project count.
@@ -159,9 +145,7 @@ impl ApproachArguments {
         (self.compose || !self.public.is_empty() || !self.compose_profile.is_empty())
             .then_some(Approach::Compose)
             .or_else(|| self.dockerfile.as_ref().map(|_| Approach::Dockerfile))
-            .or_else(|| {
-                (self.translate || self.member.is_some()).then_some(Approach::LanguageWithPort)
-            })
+            .or_else(|| (self.translate || self.member.is_some()).then_some(Approach::LanguageWithPort))
     }
 
     /// The options for a new application on any cluster.
@@ -195,11 +179,8 @@ impl ApproachArguments {
         let mut flags = self.clone();
         if let Some(first) = open.site_choices.first() {
             let names = host::printable(&open.site_choices.join(", "));
-            let reason =
-                format!("the compose file does not say which of its services is the site: {names}");
-            let next = format!(
-                "add `--public {first}`, with `:PORT` if its image names none, or `--public none`"
-            );
+            let reason = format!("the compose file does not say which of its services is the site: {names}");
+            let next = format!("add `--public {first}`, with `:PORT` if its image names none, or `--public none`");
             let question = format!("Which service is the site? {names}, or none");
             flags.public = vec![answer(&question, action, &reason, next)?];
         } else if let paths @ [_, ..] = open.dockerfile_choices.as_slice() {
@@ -236,12 +217,7 @@ pub(crate) fn list(top: &Path) -> BTreeSet<String> {
     let mut directories = VecDeque::from([(String::new(), 1)]);
     let mut entries_left = PATHS_MAX;
     while let Some((parent, depth)) = directories.pop_front() {
-        for entry in fs::read_dir(top.join(&parent))
-            .into_iter()
-            .flatten()
-            .flatten()
-            .take(entries_left)
-        {
+        for entry in fs::read_dir(top.join(&parent)).into_iter().flatten().flatten().take(entries_left) {
             entries_left -= 1;
             let name = entry.file_name().to_string_lossy().into_owned();
             if name.contains(char::is_control) {

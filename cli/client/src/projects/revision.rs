@@ -28,10 +28,7 @@ fn from_mercurial(directory: &Path) -> Option<Revision> {
     let hg = |arguments: &[&str]| hg(directory, arguments);
     let template = "{node}\n{author|person}\n{desc|firstline}";
     let log = hg(&["log", "--rev", ".", "--template", template])?;
-    revision(
-        &log,
-        hg(&["status"]).is_none_or(|changes| !changes.is_empty()),
-    )
+    revision(&log, hg(&["status"]).is_none_or(|changes| !changes.is_empty()))
 }
 
 fn from_git(directory: &Path) -> Option<Revision> {
@@ -41,10 +38,7 @@ fn from_git(directory: &Path) -> Option<Revision> {
         // This does not need the commit's parents, which a shallow clone lacks.
         "" => git(directory, &[&["show", "--no-patch"], &format[..]].concat())?,
         // A directory within a repository is as new as its own last change.
-        _ => git(
-            directory,
-            &[&["log", "-1"], &format[..], &["--", "."]].concat(),
-        )?,
+        _ => git(directory, &[&["log", "-1"], &format[..], &["--", "."]].concat())?,
     };
     let changes = git(directory, &["status", "--porcelain", "--", "."]);
     revision(&log, changes.is_none_or(|changes| !changes.is_empty()))
@@ -57,21 +51,14 @@ fn revision(log: &str, is_changed: bool) -> Option<Revision> {
         let text = lines.next()?.chars().filter(|one| !one.is_control());
         Some(text.take(TEXT_MAX_CHARACTERS).collect())
     };
-    Some(Revision {
-        commit: next()?,
-        author: next()?,
-        subject: next().unwrap_or_default(),
-        is_changed,
-    })
+    Some(Revision { commit: next()?, author: next()?, subject: next().unwrap_or_default(), is_changed })
 }
 
 /// The result of `git ls-files`, without `.env` files, whose secrets an ignore file is meant to hold back. Empty without
 /// a repository.
 pub(crate) fn listed_files(directory: &Path, options: &[&str]) -> BTreeSet<PathBuf> {
     let listed = git(directory, &[&["ls-files", "-z"], options].concat()).unwrap_or_default();
-    let paths = listed
-        .split_terminator('\0')
-        .filter(|path| !path.starts_with(".env") && !path.contains("/.env"));
+    let paths = listed.split_terminator('\0').filter(|path| !path.starts_with(".env") && !path.contains("/.env"));
     paths.map(PathBuf::from).collect()
 }
 

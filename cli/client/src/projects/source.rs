@@ -54,11 +54,7 @@ pub(crate) struct Repository {
 
 impl Source {
     /// Checks out a commit of a repository, into a directory with the application's name.
-    pub(crate) fn from_commit(
-        repository: &Repository,
-        commit: &str,
-        application: &str,
-    ) -> CommandResult<Self> {
+    pub(crate) fn from_commit(repository: &Repository, commit: &str, application: &str) -> CommandResult<Self> {
         let action = format!("check out commit {commit}");
         let fetched = create_temp_dir(&action)?;
         let directory = fetched.path().join(application);
@@ -70,10 +66,7 @@ impl Source {
         if let Some(quarantine) = &repository.quarantine {
             let alternates = directory.join(".git/objects/info/alternates");
             let line = format!("{}\n", quarantine.display());
-            let added = OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(alternates);
+            let added = OpenOptions::new().create(true).append(true).open(alternates);
             added
                 .and_then(|mut file| file.write_all(line.as_bytes()))
                 .map_err(|error| CommandError::file(&action, &error))?;
@@ -100,11 +93,7 @@ impl Source {
             command.args(["submodule", "--quiet", "update", "--init", "--recursive"]);
             run(command, "git", &action)?;
         }
-        Ok(Self {
-            directory,
-            is_repository: true,
-            fetched: Some(fetched),
-        })
+        Ok(Self { directory, is_repository: true, fetched: Some(fetched) })
     }
 
     /// Refuses links to files outside. Fetched files may be from strangers, and error messages quote manifests.
@@ -116,10 +105,7 @@ impl Source {
         let absolute = fetched.path().canonicalize().map_err(failed)?;
         for entry in fs::read_dir(&self.directory).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
-            if path.is_symlink()
-                && path.is_file()
-                && !path.canonicalize().map_err(failed)?.starts_with(&absolute)
-            {
+            if path.is_symlink() && path.is_file() && !path.canonicalize().map_err(failed)?.starts_with(&absolute) {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
                 let reason = format!("`{name}` is a link to a file outside the fetched source");
                 return Err(CommandError::new(code::FILE, action, reason));
@@ -129,23 +115,14 @@ impl Source {
     }
 
     /// Fetches a repository, or unpacks an archive. Directories are used as they are.
-    pub(crate) fn open(
-        location: &Path,
-        branch: Option<&str>,
-        commit: Option<&str>,
-    ) -> CommandResult<Self> {
+    pub(crate) fn open(location: &Path, branch: Option<&str>, commit: Option<&str>) -> CommandResult<Self> {
         let text = location.to_string_lossy();
         let is_web = text.starts_with("https://") || text.starts_with("http://");
         if is_web && compose_file::stem(&text).is_some() && !session::is_active() {
             return Self::download_compose_file(&text);
         }
         if is_repository(&text) {
-            let wanted = RemoteRevision {
-                address: &text,
-                branch,
-                commit,
-                credentials: &Credentials::default(),
-            };
+            let wanted = RemoteRevision { address: &text, branch, commit, credentials: &Credentials::default() };
             return wanted.fetch();
         }
         if branch.is_some() || commit.is_some() {
@@ -182,12 +159,9 @@ const MERCURIAL: &str = "hg+";
 /// True for `https://…`, `ssh://…` and `git@host:path`. A directory may have any other name.
 pub(crate) fn is_repository(text: &str) -> bool {
     let text = text.strip_prefix(MERCURIAL).unwrap_or(text);
-    let is_address = ["https://", "http://", "ssh://", "git://", "file://"]
-        .iter()
-        .any(|scheme| text.starts_with(scheme));
-    let is_short = text
-        .split_once(':')
-        .is_some_and(|(host, _)| host.contains('@') && !host.contains('/'));
+    let is_address =
+        ["https://", "http://", "ssh://", "git://", "file://"].iter().any(|scheme| text.starts_with(scheme));
+    let is_short = text.split_once(':').is_some_and(|(host, _)| host.contains('@') && !host.contains('/'));
     is_address || (is_short && !Path::new(text).exists())
 }
 
@@ -205,30 +179,21 @@ impl RemoteRevision<'_> {
             Some(address) => self.fetch_by_mercurial(address, &directory, &action)?,
             None => self.fetch_by_git(&directory, &action)?,
         }
-        Ok(Source {
-            directory,
-            is_repository: true,
-            fetched: Some(fetched),
-        })
+        Ok(Source { directory, is_repository: true, fetched: Some(fetched) })
     }
 
     /// Asks for the newest commit of the branch, without fetching it.
     pub(crate) fn newest_commit(&self) -> CommandResult<String> {
         let action = format!("read {}", without_password(self.address));
-        let name = self.branch.map_or_else(
-            || "HEAD".to_owned(),
-            |branch| format!("refs/heads/{branch}"),
-        );
+        let name = self.branch.map_or_else(|| "HEAD".to_owned(), |branch| format!("refs/heads/{branch}"));
         let mut command = git();
         self.credentials.add_to(&mut command);
         command.args(["ls-remote", "--", self.address, &name]);
         let listed = output_of(command, "git", &action)?;
         let mut references = listed.lines().filter_map(|line| line.split_once('\t'));
-        let found = references.find(|(commit, listed)| {
-            *listed == name && commit.bytes().all(|digit| digit.is_ascii_hexdigit())
-        });
-        let (commit, _) =
-            found.ok_or_else(|| CommandError::failed(&action, "it does not have the branch"))?;
+        let found = references
+            .find(|(commit, listed)| *listed == name && commit.bytes().all(|digit| digit.is_ascii_hexdigit()));
+        let (commit, _) = found.ok_or_else(|| CommandError::failed(&action, "it does not have the branch"))?;
         Ok(commit.to_owned())
     }
 
@@ -258,13 +223,7 @@ impl RemoteRevision<'_> {
         };
         let mut command = git();
         command.arg("-C").arg(directory);
-        command.args([
-            "checkout",
-            "--quiet",
-            "--recurse-submodules",
-            "--detach",
-            commit,
-        ]);
+        command.args(["checkout", "--quiet", "--recurse-submodules", "--detach", commit]);
         run(command, "git", action)
     }
 
@@ -283,28 +242,20 @@ fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> CommandResult<Source>
     let action = format!("unpack {}", archive.display());
     let fetched = create_temp_dir(&action)?;
     let name = archive.file_name().unwrap_or_default().to_string_lossy();
-    let name = name
-        .get(..name.len().saturating_sub(end.len()))
-        .unwrap_or("source");
+    let name = name.get(..name.len().saturating_sub(end.len())).unwrap_or("source");
     let directory = fetched.path().join(name);
     let archive = fs::canonicalize(archive).map_err(|error| CommandError::file(&action, &error))?;
     fs::create_dir(&directory).map_err(|error| CommandError::file(&action, &error))?;
     let (program, options) = unpack.split_first().unwrap_or((&"tar", &[]));
     let mut command = Command::new(program);
     command.args(options).arg(&archive).current_dir(&directory);
-    let output = command
-        .output()
-        .map_err(|error| spawn_error(program, &action, &error))?;
+    let output = command.output().map_err(|error| spawn_error(program, &action, &error))?;
     let status = output.status;
     if *program == "unzip" && status.code() == Some(UNZIP_INCOMPLETE) {
         let reason = "it is incomplete, or not a zip archive";
-        return Err(
-            CommandError::new(code::FILE, action, reason).next("create or download it again")
-        );
+        return Err(CommandError::new(code::FILE, action, reason).next("create or download it again"));
     }
-    String::from_utf8_lossy(&output.stderr)
-        .lines()
-        .for_each(|line| write_stderr(&host::printable(line)));
+    String::from_utf8_lossy(&output.stderr).lines().for_each(|line| write_stderr(&host::printable(line)));
     if *program == "unzip" && status.code() == Some(UNZIP_WARNING) {
         // Windows separates paths with backslashes, which are only worth a warning if all files are intact.
         let mut test = Command::new(program);
@@ -325,11 +276,7 @@ fn unpacked(archive: &Path, end: &str, unpack: &[&str]) -> CommandResult<Source>
         [only] if only.is_dir() => only.clone(),
         _ => directory,
     };
-    Ok(Source {
-        directory,
-        is_repository: false,
-        fetched: Some(fetched),
-    })
+    Ok(Source { directory, is_repository: false, fetched: Some(fetched) })
 }
 
 /// Variables with which git describes its repository to the programs that it starts. For another repository, they
@@ -374,18 +321,12 @@ fn run_quietly(command: Command, program: &str, action: &str) -> CommandResult {
 /// The same, but returns its output.
 fn output_of(mut command: Command, program: &str, action: &str) -> CommandResult<String> {
     match command.stdin(Stdio::null()).output() {
-        Ok(output) if output.status.success() => {
-            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-        }
+        Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Ok(output) => {
             let stderr = String::from_utf8_lossy(&output.stderr);
             // Lines of ssh end with `\r\n`.
             let lines: Vec<&str> = stderr.lines().map(str::trim_end).collect();
-            Err(CommandError::new(
-                code::FILE,
-                action,
-                lines.join("\n").trim(),
-            ))
+            Err(CommandError::new(code::FILE, action, lines.join("\n").trim()))
         }
         Err(error) => Err(spawn_error(program, action, &error)),
     }
@@ -393,9 +334,7 @@ fn output_of(mut command: Command, program: &str, action: &str) -> CommandResult
 
 /// Runs a program that reports its own errors, and may ask for a password.
 pub(crate) fn run(mut command: Command, program: &str, action: &str) -> CommandResult {
-    let status = command
-        .status()
-        .map_err(|error| spawn_error(program, action, &error))?;
+    let status = command.status().map_err(|error| spawn_error(program, action, &error))?;
     check_status(status, program, action)
 }
 
@@ -442,10 +381,7 @@ with zipfile.ZipFile(sys.argv[1], 'w') as archive:
         archive.writestr(entry, '')";
         let directory = tempfile::tempdir().unwrap();
         let archive = directory.path().join("shop.zip");
-        for names in [
-            &[r"shop\Procfile"][..],
-            &["shop/Procfile", ".DS_Store", "._shop", "__MACOSX/._shop"],
-        ] {
+        for names in [&[r"shop\Procfile"][..], &["shop/Procfile", ".DS_Store", "._shop", "__MACOSX/._shop"]] {
             let mut python = Command::new("python3");
             python.args(["-c", script]).arg(&archive).args(names);
             run(python, "python3", "test").unwrap();
@@ -462,11 +398,7 @@ with zipfile.ZipFile(sys.argv[1], 'w') as archive:
         let directory = temp_dir.path().to_owned();
         fs::write(directory.join("own.yml"), "").unwrap();
         symlink("own.yml", directory.join("manifest.yaml")).unwrap();
-        let source = Source {
-            directory: directory.clone(),
-            is_repository: true,
-            fetched: Some(temp_dir),
-        };
+        let source = Source { directory: directory.clone(), is_repository: true, fetched: Some(temp_dir) };
         source.check_links("deploy").unwrap();
         symlink("/etc/passwd", directory.join("manifest.yml")).unwrap();
         let refused = source.check_links("deploy").unwrap_err();
@@ -475,20 +407,13 @@ with zipfile.ZipFile(sys.argv[1], 'w') as archive:
 
     #[test]
     fn urls_are_distinguished_from_directories_and_stripped_of_passwords() {
-        for address in [
-            "https://example.com/a.git",
-            "git@example.com:a/b",
-            "ssh://x/y",
-        ] {
+        for address in ["https://example.com/a.git", "git@example.com:a/b", "ssh://x/y"] {
             assert!(is_repository(address), "{address}");
         }
         for directory in [".", "shop", "/srv/a:b", "a/b@c:d", "C:"] {
             assert!(!is_repository(directory), "{directory}");
         }
-        assert_eq!(
-            without_password("https://me:secret@example.com/a"),
-            "https://example.com/a"
-        );
+        assert_eq!(without_password("https://me:secret@example.com/a"), "https://example.com/a");
         assert_eq!(without_password("git@example.com:a"), "git@example.com:a");
     }
 }

@@ -25,11 +25,7 @@ pub(crate) enum TemporaryFile {
 
 impl TemporaryFile {
     pub(crate) fn new() -> io::Result<Self> {
-        if HAS_PROC {
-            tempfile::tempfile().map(Self::Unnamed)
-        } else {
-            TemporaryDirectory::new().map(Self::Named)
-        }
+        if HAS_PROC { tempfile::tempfile().map(Self::Unnamed) } else { TemporaryDirectory::new().map(Self::Named) }
     }
 
     /// A path for opening the file again, valid as long as this exists.
@@ -51,10 +47,7 @@ pub(crate) struct TemporaryDirectory {
 
 impl TemporaryDirectory {
     pub(crate) fn new() -> io::Result<Self> {
-        let directory = tempfile::Builder::new()
-            .prefix("pm-")
-            .permissions(Permissions::from_mode(0o700))
-            .tempdir()?;
+        let directory = tempfile::Builder::new().prefix("pm-").permissions(Permissions::from_mode(0o700)).tempdir()?;
         let sweeper = Command::new("sh")
             .args(["-c", SWEEPER, "sh"])
             .arg(directory.path())
@@ -68,16 +61,11 @@ impl TemporaryDirectory {
             // From now on, programs that are started inherit it.
             fcntl_setfd(end, FdFlags::empty())?;
         }
-        Ok(Self {
-            directory: Some(directory),
-            sweeper,
-        })
+        Ok(Self { directory: Some(directory), sweeper })
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.directory
-            .as_ref()
-            .map_or_else(|| Path::new(""), TempDir::path)
+        self.directory.as_ref().map_or_else(|| Path::new(""), TempDir::path)
     }
 }
 

@@ -17,18 +17,13 @@ pub(crate) fn find(directory: &Path, limit: Option<&Path>) -> Option<(PathBuf, S
         None => PathBuf::new(),
     };
     let tops = directory.ancestors().skip(1).take(DEPTH_MAX);
-    tops.take_while(|top| top.starts_with(&limit))
-        .find_map(|top| {
-            let member = directory.strip_prefix(top).ok()?.to_str()?;
-            let read = |path: &str| common::text::decode(&fs::read(top.join(path)).ok()?).ok();
-            let has_manifest = [top, &directory]
-                .iter()
-                .any(|owner| may_be_ours(&owner.join(MANIFEST_FILE)));
-            (!has_manifest
-                && ["package.json", "uv.lock"]
-                    .iter()
-                    .any(|file| top.join(file).exists())
-                && project::needs_workspace(&list(top), &read, member))
-            .then(|| (top.to_owned(), member.to_owned()))
-        })
+    tops.take_while(|top| top.starts_with(&limit)).find_map(|top| {
+        let member = directory.strip_prefix(top).ok()?.to_str()?;
+        let read = |path: &str| common::text::decode(&fs::read(top.join(path)).ok()?).ok();
+        let has_manifest = [top, &directory].iter().any(|owner| may_be_ours(&owner.join(MANIFEST_FILE)));
+        (!has_manifest
+            && ["package.json", "uv.lock"].iter().any(|file| top.join(file).exists())
+            && project::needs_workspace(&list(top), &read, member))
+        .then(|| (top.to_owned(), member.to_owned()))
+    })
 }

@@ -42,16 +42,11 @@ impl Output {
     }
 
     /// Prints `value` as JSON, or as the text that `human` returns.
-    pub fn result<T: Serialize>(
-        self,
-        value: &T,
-        human: impl FnOnce(&T) -> String,
-    ) -> CommandResult {
+    pub fn result<T: Serialize>(self, value: &T, human: impl FnOnce(&T) -> String) -> CommandResult {
         let mut text = match self.format {
             Format::Human => human(value),
-            Format::Json => serde_json::to_string_pretty(value).map_err(|error| {
-                CommandError::new("output", "print the result", error.to_string())
-            })?,
+            Format::Json => serde_json::to_string_pretty(value)
+                .map_err(|error| CommandError::new("output", "print the result", error.to_string()))?,
         };
         if !text.is_empty() && !text.ends_with('\n') {
             text.push('\n');
@@ -63,11 +58,8 @@ impl Output {
     pub(crate) fn is_closed(self) -> bool {
         let stdout = std::io::stdout();
         let mut poll_fds = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
-        poll(&mut poll_fds, PollTimeout::ZERO).is_ok_and(|_| {
-            poll_fds[0]
-                .revents()
-                .is_some_and(|events| events.contains(PollFlags::POLLERR))
-        })
+        poll(&mut poll_fds, PollTimeout::ZERO)
+            .is_ok_and(|_| poll_fds[0].revents().is_some_and(|events| events.contains(PollFlags::POLLERR)))
     }
 
     /// Prints bytes unchanged, such as lines of a log.
@@ -87,16 +79,8 @@ const WORD_MAX: u16 = 24;
 /// Formats a table without borders, as wide as the terminal unless that would break words.
 pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
-    table
-        .load_style(NOTHING)
-        .set_content_arrangement(ContentArrangement::Dynamic)
-        .set_header(header);
-    let longest_word = |text: &str| {
-        text.split(' ')
-            .map(|word| word.chars().count())
-            .max()
-            .unwrap_or(0)
-    };
+    table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Dynamic).set_header(header);
+    let longest_word = |text: &str| text.split(' ').map(|word| word.chars().count()).max().unwrap_or(0);
     let mut widths: Vec<usize> = header.iter().map(|name| longest_word(name)).collect();
     for row in rows {
         for (longest, cell) in widths.iter_mut().zip(&row) {
@@ -105,28 +89,18 @@ pub fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> St
         table.add_row(row);
     }
     let needed: usize = widths.iter().map(|longest| longest + 2).sum();
-    let margin = u16::from(
-        table
-            .width()
-            .is_none_or(|width| usize::from(width) >= needed),
-    );
+    let margin = u16::from(table.width().is_none_or(|width| usize::from(width) >= needed));
     for (column, longest) in table.column_iter_mut().zip(widths) {
         let min_width = u16::try_from(longest).unwrap_or(u16::MAX).min(WORD_MAX) + 1 + margin;
         column.set_padding((1, margin));
         column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(min_width)));
     }
-    table
-        .lines()
-        .map(|line| format!("{}\n", line.strip_prefix(' ').unwrap_or(&line).trim_end()))
-        .collect()
+    table.lines().map(|line| format!("{}\n", line.strip_prefix(' ').unwrap_or(&line).trim_end())).collect()
 }
 
 /// The time since `time`, in one unit.
 pub fn ago(time: Timestamp) -> String {
-    format!(
-        "{} ago",
-        Span::seconds((now().since(time).0 / 1000).max(1)).rounded()
-    )
+    format!("{} ago", Span::seconds((now().since(time).0 / 1000).max(1)).rounded())
 }
 
 /// When something ends or ended, in one unit.

@@ -50,12 +50,7 @@ impl Progress {
         } else {
             Mode::Lines
         };
-        Self {
-            is_verbose: false,
-            mode,
-            bar: RefCell::new(None),
-            bytes: RefCell::default(),
-        }
+        Self { is_verbose: false, mode, bar: RefCell::new(None), bytes: RefCell::default() }
     }
 
     /// Prints a permanent line.
@@ -66,8 +61,8 @@ impl Progress {
     /// Prints an item of a plan. On a terminal, a warning is bold and yellow, unless `NO_COLOR` is set.
     pub(crate) fn item(&self, item: &PlanItem) {
         let text = printable(&item.labeled());
-        let has_color = self.mode == Mode::Terminal
-            && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+        let has_color =
+            self.mode == Mode::Terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         if has_color && item.kind == PlanItemKind::Warning {
             self.print(format!("\x1b[1;33m{text}\x1b[0m"));
         } else {
@@ -94,9 +89,7 @@ impl Progress {
                 self.clear();
                 let style = ProgressStyle::with_template("{spinner} {msg} ({elapsed})")
                     .expect("the template is constant and valid");
-                let bar = ProgressBar::new_spinner()
-                    .with_style(style)
-                    .with_message(text.to_owned());
+                let bar = ProgressBar::new_spinner().with_style(style).with_message(text.to_owned());
                 bar.enable_steady_tick(TICK);
                 *self.bar.borrow_mut() = Some(bar);
             }
@@ -113,14 +106,11 @@ impl Progress {
             }
             Mode::Terminal => {
                 self.clear();
-                let style = ProgressStyle::with_template(
-                    "{msg} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}",
-                )
-                .expect("the template is constant and valid")
-                .progress_chars("=> ");
-                let bar = ProgressBar::new(total)
-                    .with_style(style)
-                    .with_message(text.to_owned());
+                let style =
+                    ProgressStyle::with_template("{msg} [{bar:30}] {bytes}/{total_bytes} {bytes_per_sec} {eta}")
+                        .expect("the template is constant and valid")
+                        .progress_chars("=> ");
+                let bar = ProgressBar::new(total).with_style(style).with_message(text.to_owned());
                 *self.bar.borrow_mut() = Some(bar);
             }
         }
@@ -141,10 +131,7 @@ impl Progress {
             if let Some(bar) = &bar {
                 bar.set_position(position);
             }
-            if let Some(line) = lines
-                .as_ref()
-                .and_then(|lines| lines.line_at(position, Instant::now()))
-            {
+            if let Some(line) = lines.as_ref().and_then(|lines| lines.line_at(position, Instant::now())) {
                 write_stderr(&line);
             }
         }
@@ -162,12 +149,7 @@ struct Lines {
 
 impl Lines {
     fn new((text, total): (String, u64)) -> Self {
-        Self {
-            text,
-            total,
-            started: Instant::now(),
-            due: AtomicU64::new(0),
-        }
+        Self { text, total, started: Instant::now(), due: AtomicU64::new(0) }
     }
 
     /// The next line, if it is due.

@@ -15,9 +15,7 @@ pub(crate) fn is_mcp() -> bool {
 
 /// True if this process runs the command of an SSH session.
 pub(crate) fn is_active() -> bool {
-    std::env::args_os()
-        .nth(1)
-        .is_some_and(|verb| verb == SESSION_VERB)
+    std::env::args_os().nth(1).is_some_and(|verb| verb == SESSION_VERB)
 }
 
 /// True if splitting the session's command line removed quotes or backslashes from within `value`.
@@ -27,7 +25,5 @@ pub(crate) fn has_lost_quotes(value: &str) -> bool {
 
 /// The name that a session gives in place of a directory.
 pub(crate) fn application_name(typed: &str) -> Option<ApplicationName> {
-    ApplicationName::parse(typed)
-        .ok()
-        .filter(|_| ![".", STANDARD_STREAM].contains(&typed))
+    ApplicationName::parse(typed).ok().filter(|_| ![".", STANDARD_STREAM].contains(&typed))
 }

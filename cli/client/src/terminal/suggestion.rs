@@ -41,17 +41,13 @@ mod tests {
 
     #[test]
     fn suggestions_name_the_workspace() {
-        let [default, live] =
-            [DEFAULT_WORKSPACE, "live"].map(|stub| WorkspaceStub::parse(stub).unwrap());
+        let [default, live] = [DEFAULT_WORKSPACE, "live"].map(|stub| WorkspaceStub::parse(stub).unwrap());
 
         assert_eq!(with_workspace("shop", &default), "shop");
         assert_eq!(with_workspace("shop", &live), "shop --workspace live");
         for workspace in [default, live] {
             let command = command_with_yes("app delete shop", &workspace);
-            assert_eq!(
-                command,
-                format!("pm app delete shop --yes --workspace {workspace}")
-            );
+            assert_eq!(command, format!("pm app delete shop --yes --workspace {workspace}"));
         }
     }
 }

@@ -20,8 +20,7 @@ pub(crate) fn read(path: &Path) -> CommandResult<String> {
 
 /// The same for a page that people will read, where a legacy encoding is an error.
 pub(crate) fn read_page(path: &Path) -> CommandResult<String> {
-    let refuse =
-        |reason: String| CommandError::new(code::FILE, format!("read {}", path.display()), reason);
+    let refuse = |reason: String| CommandError::new(code::FILE, format!("read {}", path.display()), reason);
     match common::text::decode(&bytes(path)?) {
         Ok(text) if text.trim().is_empty() => Err(refuse("it is empty".to_owned())),
         Ok(text) => Ok(text),
@@ -39,11 +38,7 @@ fn bytes(path: &Path) -> CommandResult<Vec<u8>> {
     };
     read.map_err(|error| CommandError::file(&action, &error))?;
     if bytes.len() as u64 > MAX_BYTES {
-        return Err(CommandError::new(
-            code::FILE,
-            action,
-            "it is larger than 1 MiB",
-        ));
+        return Err(CommandError::new(code::FILE, action, "it is larger than 1 MiB"));
     }
     Ok(bytes)
 }

@@ -14,22 +14,17 @@ use common::time::Span;
 
 /// Parses a port number.
 pub fn port(text: &str) -> Result<u16, String> {
-    text.trim()
-        .parse()
-        .map_err(|_| format!("`{text}` is not a port number (0 to 65535)"))
+    text.trim().parse().map_err(|_| format!("`{text}` is not a port number (0 to 65535)"))
 }
 
 pub(crate) fn count(text: &str) -> Result<u32, String> {
-    text.trim()
-        .parse()
-        .map_err(|_| format!("`{text}` is not a whole number, such as 20"))
+    text.trim().parse().map_err(|_| format!("`{text}` is not a whole number, such as 20"))
 }
 
 /// An IP address; IPv6 may be in brackets.
 pub fn address(text: &str) -> Result<IpAddr, String> {
     let bare = text.trim().trim_start_matches('[').trim_end_matches(']');
-    bare.parse()
-        .map_err(|_| format!("`{text}` is not an IP address, such as 10.0.0.1 or fd00::1"))
+    bare.parse().map_err(|_| format!("`{text}` is not an IP address, such as 10.0.0.1 or fd00::1"))
 }
 
 /// A hostname or wildcard as it is typed or copied: with a scheme, capitals, a final dot, or letters beyond ASCII.
@@ -68,17 +63,11 @@ pub(crate) fn run(text: &str) -> Result<RunId, NumberError> {
 }
 
 /// A number, with or without the prefix that other commands and messages give it.
-fn parse_prefixed<T: FromStr<Err = NumberError>>(
-    text: &str,
-    prefixes: &[&str],
-) -> Result<T, NumberError> {
+fn parse_prefixed<T: FromStr<Err = NumberError>>(text: &str, prefixes: &[&str]) -> Result<T, NumberError> {
     let text = text.trim();
-    let mut bare = prefixes
-        .iter()
-        .filter_map(|prefix| text.strip_prefix(prefix));
+    let mut bare = prefixes.iter().filter_map(|prefix| text.strip_prefix(prefix));
     // The error quotes the whole input.
-    bare.find_map(|bare| bare.parse().ok())
-        .map_or_else(|| text.parse(), Ok)
+    bare.find_map(|bare| bare.parse().ok()).map_or_else(|| text.parse(), Ok)
 }
 
 /// A node as people type it: its number or its name.
@@ -103,8 +92,7 @@ pub const STANDARD_STREAM: &str = "-";
 
 /// A file or directory. Expands `~/`: a shell leaves it alone in `--data-dir=~/pm`, and `paasmaker.yml` has no shell.
 pub fn path() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new()
-        .try_map(|path| expand_tilde(path, std::env::var_os("HOME").map(PathBuf::from)))
+    PathBufValueParser::new().try_map(|path| expand_tilde(path, std::env::var_os("HOME").map(PathBuf::from)))
 }
 
 fn expand_tilde(path: PathBuf, home: Option<PathBuf>) -> Result<PathBuf, String> {
@@ -133,9 +121,7 @@ pub fn role(text: &str) -> Result<Role, String> {
         "pacemaker" => Ok(Role::Pacemaker),
         "heart" => Ok(Role::Heart),
         "router" => Ok(Role::Router),
-        other => Err(format!(
-            "`{other}` is not a role: the roles are pacemaker, heart and router"
-        )),
+        other => Err(format!("`{other}` is not a role: the roles are pacemaker, heart and router")),
     }
 }
 
@@ -241,11 +227,7 @@ mod tests {
             assert_eq!(found(plain), Ok(PathBuf::from(plain)));
         }
         assert!(found("~root/pm").unwrap_err().contains("starts with `/`"));
-        assert!(
-            expand_tilde(PathBuf::from("~/pm"), None)
-                .unwrap_err()
-                .contains("HOME")
-        );
+        assert!(expand_tilde(PathBuf::from("~/pm"), None).unwrap_err().contains("HOME"));
     }
 
     #[test]

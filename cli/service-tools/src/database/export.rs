@@ -42,9 +42,7 @@ impl Export {
 pub(crate) fn export(database: &Database) -> Result<(), ToolError> {
     let Export { first, program } = Export::of(database, DumpKind::Export)?;
     let mut output = io::stdout().lock();
-    let written = output
-        .write_all(first.as_bytes())
-        .and_then(|()| output.flush());
+    let written = output.write_all(first.as_bytes()).and_then(|()| output.flush());
     written.map_err(|error| write_error(&error))?;
     Err(database.exec(program))
 }

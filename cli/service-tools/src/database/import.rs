@@ -16,17 +16,9 @@ use crate::failure::ClientFailure;
 use crate::input::{self, DumpFile};
 
 /// Converts an archive of `pg_dump` into SQL.
-const UNPACK: &[&str] = &[
-    "pg_restore",
-    "--no-owner",
-    "--no-privileges",
-    "--clean",
-    "--if-exists",
-    "--file=-",
-];
+const UNPACK: &[&str] = &["pg_restore", "--no-owner", "--no-privileges", "--clean", "--if-exists", "--file=-"];
 /// Removes everything before a backup is restored.
-const EMPTY_POSTGRES: &str =
-    "DROP OWNED BY CURRENT_USER CASCADE; CREATE SCHEMA IF NOT EXISTS public";
+const EMPTY_POSTGRES: &str = "DROP OWNED BY CURRENT_USER CASCADE; CREATE SCHEMA IF NOT EXISTS public";
 /// A query that returns statements which do the same. Triggers are dropped with their tables.
 const EMPTY_MYSQL: &str = "SELECT 'SET FOREIGN_KEY_CHECKS = 0, lock_wait_timeout = 60;' UNION ALL \
     SELECT CONCAT('DROP ', IF(table_type IN ('VIEW', 'SEQUENCE'), table_type, 'TABLE'), ' IF EXISTS `', REPLACE(table_name, '`', '``'), '`;') \
@@ -47,21 +39,13 @@ pub(crate) fn import(database: &Database) -> Result<(), ToolError> {
 pub(crate) fn restore(database: &Database) -> Result<(), ToolError> {
     match database.protocol {
         _ if !database.is_live => load(database, "", LoadPurpose::Restore),
-        "mysql" => load(
-            database,
-            &database.query(EMPTY_MYSQL)?.replace('\n', " "),
-            LoadPurpose::Restore,
-        ),
+        "mysql" => load(database, &database.query(EMPTY_MYSQL)?.replace('\n', " "), LoadPurpose::Restore),
         _ => load(database, EMPTY_POSTGRES, LoadPurpose::Restore),
     }
 }
 
 /// Executes the SQL from standard input, after these statements.
-pub(crate) fn load(
-    database: &Database,
-    first: &str,
-    purpose: LoadPurpose,
-) -> Result<(), ToolError> {
+pub(crate) fn load(database: &Database, first: &str, purpose: LoadPurpose) -> Result<(), ToolError> {
     let protocol = database.protocol;
     let input = input::open(io::stdin(), protocol).map_err(|error| refused(error.to_string()))?;
     let sql = match input {
@@ -71,12 +55,7 @@ pub(crate) fn load(
     let mut program = database.command(database.kind.client.import);
     if protocol == "mysql" {
         let rules = Mysql::new(&database.query(mysql::INFO_QUERY)?);
-        let client = Client {
-            database,
-            program,
-            first,
-            purpose,
-        };
+        let client = Client { database, program, first, purpose };
         return client.run(rules, sql);
     }
     let rules = Postgres::new(&database.query(postgres::INFO_QUERY)?, purpose);
@@ -84,12 +63,7 @@ pub(crate) fn load(
     let begin = format!("{}{first}", postgres::BEGIN_IMPORT);
     let begin = [&begin, postgres::FUNCTIONS].map(|statements| format!("--command={statements}"));
     program.args(begin).arg("--file=-");
-    let client = Client {
-        database,
-        program,
-        first: "",
-        purpose,
-    };
+    let client = Client { database, program, first: "", purpose };
     client.run(rules, sql)
 }
 
@@ -111,8 +85,7 @@ impl Client<'_> {
             return Err(failed("the client has no input or output"));
         };
         let output = thread::spawn(move || forward_output(BufReader::new(output)));
-        let errors =
-            thread::spawn(move || ClientFailure::read(BufReader::new(errors), print_notice));
+        let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), print_notice));
 
         let mut input = BufWriter::new(input);
         let copied = self.copy(sql, &mut rules, &mut input);
@@ -128,10 +101,7 @@ impl Client<'_> {
             return Err(refused(reason));
         }
         if status.success() && copied.is_ok() && warning.is_none() {
-            rules
-                .notices()
-                .iter()
-                .for_each(|notice| print_notice(notice));
+            rules.notices().iter().for_each(|notice| print_notice(notice));
             return Ok(());
         }
         let reason = warning.unwrap_or_else(|| failure.to_string());
@@ -142,12 +112,7 @@ impl Client<'_> {
         }))
     }
 
-    fn copy(
-        &self,
-        sql: impl Read,
-        rules: &mut impl Rules,
-        input: &mut impl Write,
-    ) -> Result<(), CopyError> {
+    fn copy(&self, sql: impl Read, rules: &mut impl Rules, input: &mut impl Write) -> Result<(), CopyError> {
         input.write_all(self.first.as_bytes())?;
         if self.purpose == LoadPurpose::Test(TestDepth::Schema) {
             dump::copy(sql, &mut SchemaOnly(rules), input)?;
@@ -165,9 +130,7 @@ fn forward_output(mut from: impl BufRead) -> io::Result<Option<String>> {
     let mut output = io::stdout().lock();
     let mut line = Vec::new();
     while from.read_until(b'\n', &mut line)? > 0 {
-        let is_warning = WARNING_PREFIXES
-            .iter()
-            .any(|begin| line.starts_with(begin.as_bytes()));
+        let is_warning = WARNING_PREFIXES.iter().any(|begin| line.starts_with(begin.as_bytes()));
         let text = String::from_utf8_lossy(&line);
         if is_warning && text.contains(BAD_STRING_ERROR) {
             return Ok(Some(text.trim_end().to_owned()));
@@ -183,9 +146,7 @@ fn forward_output(mut from: impl BufRead) -> io::Result<Option<String>> {
 
 fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> Result<T, ToolError> {
     let result = thread.join();
-    result
-        .map_err(|_| failed("a thread panicked"))?
-        .map_err(|error| io_error(&error))
+    result.map_err(|_| failed("a thread panicked"))?.map_err(|error| io_error(&error))
 }
 
 fn refused(reason: impl Into<String>) -> ToolError {
@@ -193,37 +154,20 @@ fn refused(reason: impl Into<String>) -> ToolError {
 }
 
 fn io_error(error: &io::Error) -> ToolError {
-    refused(format!(
-        "lost the connection to the database's client: {error}"
-    ))
+    refused(format!("lost the connection to the database's client: {error}"))
 }
 
 /// Starts `pg_restore`, which converts an archive while that is read.
-fn unpack(
-    database: &Database,
-    mut archive: impl Read + Send + 'static,
-) -> Result<UnpackedArchive, ToolError> {
+fn unpack(database: &Database, mut archive: impl Read + Send + 'static) -> Result<UnpackedArchive, ToolError> {
     let mut program = database.command(UNPACK);
-    program
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    program.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut program = database.spawn(&mut program)?;
-    let pipes = program
-        .stdin
-        .take()
-        .zip(program.stdout.take())
-        .zip(program.stderr.take());
-    let ((mut pipe, sql), errors) =
-        pipes.ok_or_else(|| failed("pg_restore has no input or output"))?;
+    let pipes = program.stdin.take().zip(program.stdout.take()).zip(program.stderr.take());
+    let ((mut pipe, sql), errors) = pipes.ok_or_else(|| failed("pg_restore has no input or output"))?;
     // If the archive is incomplete, the program reports what is missing.
     thread::spawn(move || io::copy(&mut archive, &mut pipe));
     let errors = thread::spawn(move || ClientFailure::read(BufReader::new(errors), print_notice));
-    Ok(UnpackedArchive {
-        program,
-        sql,
-        errors: Some(errors),
-    })
+    Ok(UnpackedArchive { program, sql, errors: Some(errors) })
 }
 
 /// The SQL that `pg_restore` writes.
@@ -238,10 +182,7 @@ impl Read for UnpackedArchive {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.sql.read(buffer)?;
         if count == 0 && !buffer.is_empty() && !self.program.wait()?.success() {
-            let stderr = self
-                .errors
-                .take()
-                .and_then(|errors| errors.join().ok()?.ok());
+            let stderr = self.errors.take().and_then(|errors| errors.join().ok()?.ok());
             return Err(io::Error::other(stderr.unwrap_or_default().to_string()));
         }
         Ok(count)

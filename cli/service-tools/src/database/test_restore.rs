@@ -22,28 +22,17 @@ pub(crate) fn restore(database: &Database, depth: TestDepth) -> Result<(), ToolE
     let tables: Vec<&str> = tables.lines().collect();
     let mut counts = vec![(tables.len() as u64, "table")];
     if depth == TestDepth::Full {
-        let rows = tables
-            .chunks(TABLES_PER_QUERY)
-            .map(|some| rows(database, some));
+        let rows = tables.chunks(TABLES_PER_QUERY).map(|some| rows(database, some));
         counts.push((rows.sum::<Result<u64, ToolError>>()?, "row"));
     }
     print_contents(&counts)
 }
 
 fn rows(database: &Database, tables: &[&str]) -> Result<u64, ToolError> {
-    let counts = tables
-        .iter()
-        .map(|table| format!("(SELECT count(*) FROM {table})"));
-    let sum = database.query(&format!(
-        "SELECT {}",
-        counts.collect::<Vec<_>>().join(" + ")
-    ))?;
+    let counts = tables.iter().map(|table| format!("(SELECT count(*) FROM {table})"));
+    let sum = database.query(&format!("SELECT {}", counts.collect::<Vec<_>>().join(" + ")))?;
     let sum = sum.trim();
-    sum.parse().map_err(|_| {
-        failed(format!(
-            "could not count the rows: the server answered `{sum}`"
-        ))
-    })
+    sum.parse().map_err(|_| failed(format!("could not count the rows: the server answered `{sum}`")))
 }
 
 /// Prints the line that the leader records: `12 tables, 1 row`.

@@ -9,9 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
 use common::application::image::VOLUMES;
-use common::assignment::{
-    DISK_RESERVE_BYTES, TEMPORARY_COPY, copy_directory, service_of_directory,
-};
+use common::assignment::{DISK_RESERVE_BYTES, TEMPORARY_COPY, copy_directory, service_of_directory};
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
@@ -50,27 +48,17 @@ impl Part {
 
     /// The content of a directory.
     pub(super) fn all_of(path: &Path) -> Self {
-        Self {
-            directory: path.to_owned(),
-            name: ".".into(),
-        }
+        Self { directory: path.to_owned(), name: ".".into() }
     }
 
     /// A directory with its own name.
     pub(super) fn named(path: &Path) -> Option<Self> {
-        Some(Self {
-            directory: path.parent()?.to_owned(),
-            name: Path::new(".").join(path.file_name()?),
-        })
+        Some(Self { directory: path.parent()?.to_owned(), name: Path::new(".").join(path.file_name()?) })
     }
 }
 
 /// Writes an archive, in which the copies replace the original databases.
-pub(super) fn pack(
-    parts: &[Part],
-    copies: &Copies,
-    output: impl io::Write,
-) -> Result<(), ToolError> {
+pub(super) fn pack(parts: &[Part], copies: &Copies, output: impl io::Write) -> Result<(), ToolError> {
     let mut command = tar();
     command.args(["--create", "--sparse", "--anchored", "--no-wildcards"]);
     command.arg(format!("--exclude={LEGACY_STAGING}"));
@@ -104,17 +92,13 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
     if head.is_empty() {
         return Err(failed("the archive is empty"));
     }
-    let mut input: Box<dyn Read + '_> = if head.starts_with(GZIP_MAGIC) {
-        Box::new(MultiGzDecoder::new(input))
-    } else {
-        Box::new(input)
-    };
+    let mut input: Box<dyn Read + '_> =
+        if head.starts_with(GZIP_MAGIC) { Box::new(MultiGzDecoder::new(input)) } else { Box::new(input) };
     let mut command = tar();
     command.args(["--extract", "--preserve-permissions", "--file=-"]);
     // With volumes, this runs as root of a user namespace. The application's other files belong to that user.
     let is_volumes = |name: &OsStr| {
-        service_of_directory(&name.to_string_lossy()) == VOLUMES
-            || name == &*copy_directory(TEMPORARY_COPY)
+        service_of_directory(&name.to_string_lossy()) == VOLUMES || name == &*copy_directory(TEMPORARY_COPY)
     };
     if !directory.iter().any(is_volumes) {
         command.arg("--no-same-owner");
@@ -150,8 +134,7 @@ pub(super) fn unpack(input: impl Read, directory: &Path) -> Result<(), ToolError
 
 fn tar() -> Command {
     let mut tar = Command::new("tar");
-    tar.env("LC_ALL", "C")
-        .args(["--xattrs", "--acls", "--numeric-owner"]);
+    tar.env("LC_ALL", "C").args(["--xattrs", "--acls", "--numeric-owner"]);
     tar
 }
 
@@ -163,14 +146,11 @@ fn option(name: &str, path: &Path) -> OsString {
 
 /// Fails before the disk is full, because the application needs space too.
 fn check_space(disk: &File) -> Result<(), ToolError> {
-    let found = fstatvfs(disk)
-        .map_err(|error| failed(format!("could not measure the free disk space: {error}")))?;
+    let found = fstatvfs(disk).map_err(|error| failed(format!("could not measure the free disk space: {error}")))?;
     if found.f_bavail.saturating_mul(found.f_frsize) > DISK_RESERVE_BYTES {
         return Ok(());
     }
-    Err(failed(
-        "the disk of its machine cannot hold the new files next to the old ones",
-    ))
+    Err(failed("the disk of its machine cannot hold the new files next to the old ones"))
 }
 
 /// A running `tar`. Dropping this kills it.
@@ -200,13 +180,9 @@ impl TarProcess {
             }
             return Ok(());
         }
-        let is_reason =
-            |line: &&String| !GENERIC_ERRORS.iter().any(|empty| line.starts_with(empty));
+        let is_reason = |line: &&String| !GENERIC_ERRORS.iter().any(|empty| line.starts_with(empty));
         let reason = stderr.iter().rfind(is_reason);
-        Err(failed(reason.map_or_else(
-            || format!("tar ended with {status}"),
-            Clone::clone,
-        )))
+        Err(failed(reason.map_or_else(|| format!("tar ended with {status}"), Clone::clone)))
     }
 }
 

@@ -34,17 +34,11 @@ fn list(folder: &Path) -> io::Result<Vec<FolderEntry>> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         // The application may have deleted it meanwhile.
-        entries.extend(entry.metadata().map(|metadata| {
-            FolderEntry {
-                is_file: !metadata.is_dir(),
-                name: entry.file_name().to_string_lossy().into_owned(),
-                size: metadata.len(),
-                modified: Timestamp(
-                    u64::try_from(metadata.mtime())
-                        .unwrap_or(0)
-                        .saturating_mul(1000),
-                ),
-            }
+        entries.extend(entry.metadata().map(|metadata| FolderEntry {
+            is_file: !metadata.is_dir(),
+            name: entry.file_name().to_string_lossy().into_owned(),
+            size: metadata.len(),
+            modified: Timestamp(u64::try_from(metadata.mtime()).unwrap_or(0).saturating_mul(1000)),
         }));
     }
     entries.sort();
@@ -64,19 +58,10 @@ mod tests {
         fs::write(root.join("a file"), "text").unwrap();
         std::os::unix::fs::symlink(parent.path(), root.join("link")).unwrap();
 
-        let names: Vec<String> = list(&inside(&root, "").unwrap())
-            .unwrap()
-            .into_iter()
-            .map(|one| one.name)
-            .collect();
+        let names: Vec<String> = list(&inside(&root, "").unwrap()).unwrap().into_iter().map(|one| one.name).collect();
 
         assert_eq!(names, ["folder", "a file", "link"]);
-        for name in [
-            "..",
-            "link",
-            "folder/../..",
-            &parent.path().to_string_lossy(),
-        ] {
+        for name in ["..", "link", "folder/../..", &parent.path().to_string_lossy()] {
             assert!(inside(&root, name).is_err(), "{name}");
         }
     }

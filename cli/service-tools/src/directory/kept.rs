@@ -62,11 +62,7 @@ impl KeptFiles {
         };
         // A process whose agent was lost may take a moment to end.
         flock(&lock, FlockOperation::LockExclusive)?;
-        Ok(Self {
-            live,
-            replaced,
-            _lock: lock,
-        })
+        Ok(Self { live, replaced, _lock: lock })
     }
 
     pub(super) fn live(&self) -> &Path {
@@ -98,10 +94,7 @@ impl KeptFiles {
     }
 
     /// Lets `fill` use an empty directory, which is deleted afterwards.
-    pub(super) fn with_scratch(
-        &self,
-        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
-    ) -> Result<(), ToolError> {
+    pub(super) fn with_scratch(&self, fill: impl FnOnce(&Path) -> Result<(), ToolError>) -> Result<(), ToolError> {
         let scratch = self.replaced.join(PARTIAL);
         remove_if_present(&scratch).map_err(replace_error)?;
         fs::create_dir(&scratch).map_err(replace_error)?;
@@ -125,11 +118,7 @@ impl KeptFiles {
     }
 
     /// Keeps the files that `fill` puts into an empty directory under a number, and leaves the live ones alone.
-    pub(super) fn load(
-        &self,
-        number: u64,
-        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
-    ) -> Result<(), ToolError> {
+    pub(super) fn load(&self, number: u64, fill: impl FnOnce(&Path) -> Result<(), ToolError>) -> Result<(), ToolError> {
         let kept = self.replaced_path(number);
         if !kept.exists() {
             self.fill(number, &kept, fill)?;
@@ -157,10 +146,7 @@ impl KeptFiles {
     }
 
     /// Like [`restore`](Self::restore), but deletes the old files.
-    pub(super) fn replace(
-        &self,
-        fill: impl FnOnce(&Path) -> Result<(), ToolError>,
-    ) -> Result<(), ToolError> {
+    pub(super) fn replace(&self, fill: impl FnOnce(&Path) -> Result<(), ToolError>) -> Result<(), ToolError> {
         self.discard(DISCARD).map_err(replace_error)?;
         self.restore(DISCARD, fill)?;
         self.discard(DISCARD).map_err(replace_error)
@@ -198,8 +184,7 @@ impl KeptFiles {
             && let Err(error) = self.exchange(number)
         {
             self.undo(number).map_err(|again| {
-                let text =
-                    format!("{error}. In addition, not all old files could be put back: {again}");
+                let text = format!("{error}. In addition, not all old files could be put back: {again}");
                 io::Error::new(error.kind(), text)
             })?;
             remove_if_present(&self.state(number, NEW))?;
@@ -229,8 +214,7 @@ impl KeptFiles {
 
     /// Puts everything back that an incomplete exchange has renamed.
     fn undo(&self, number: u64) -> io::Result<()> {
-        let [new, entering, old, origin] =
-            [NEW, ENTERING, OLD, ORIGIN].map(|state| self.state(number, state));
+        let [new, entering, old, origin] = [NEW, ENTERING, OLD, ORIGIN].map(|state| self.state(number, state));
         if entering.exists() {
             move_entries(&self.live, &entering, &entering)?;
             fs::rename(&entering, &new)?;

@@ -73,17 +73,9 @@ type Attributes = Vec<(Vec<u8>, Vec<u8>)>;
 /// Copies a directory to `target`, and returns for how long the application was frozen. An error completes "because".
 pub(super) fn copy(live: &Path, target: &Path) -> io::Result<Span> {
     // SQLite databases are copied once more, to check them.
-    let needed = host::directory_size(live)
-        .saturating_mul(2)
-        .saturating_add(DISK_RESERVE_BYTES);
-    if target
-        .parent()
-        .and_then(host::free_bytes)
-        .is_some_and(|free| free < needed)
-    {
-        return Err(io::Error::other(
-            "their machine does not have twice their size free",
-        ));
+    let needed = host::directory_size(live).saturating_mul(2).saturating_add(DISK_RESERVE_BYTES);
+    if target.parent().and_then(host::free_bytes).is_some_and(|free| free < needed) {
+        return Err(io::Error::other("their machine does not have twice their size free"));
     }
     let assembly = Assembly::new(target.with_extension("numbered"))?;
     let mut write = |block, bytes: &[u8]| assembly.write_if_room(block, bytes);
@@ -111,10 +103,7 @@ fn frozen_pass(tracker: &mut Tracker, write: BlockWriter<'_>) -> io::Result<Opti
 }
 
 fn freeze_too_short() -> io::Error {
-    io::Error::other(format!(
-        "their last changes could not be read within a freeze of {}s",
-        FREEZE_LIMIT.as_secs()
-    ))
+    io::Error::other(format!("their last changes could not be read within a freeze of {}s", FREEZE_LIMIT.as_secs()))
 }
 
 /// A frozen application, which continues when this is dropped.

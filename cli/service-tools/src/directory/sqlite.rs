@@ -115,12 +115,9 @@ pub(super) fn is_database(path: &Path) -> bool {
     let Ok(metadata) = fs::symlink_metadata(path) else {
         return false;
     };
-    let is_candidate =
-        metadata.is_file() && metadata.len() > 0 && metadata.len().is_multiple_of(PAGE_BYTES);
+    let is_candidate = metadata.is_file() && metadata.len() > 0 && metadata.len().is_multiple_of(PAGE_BYTES);
     let mut header = [0; HEADER.len()];
-    is_candidate
-        && File::open(path).is_ok_and(|mut file| file.read_exact(&mut header).is_ok())
-        && header == HEADER
+    is_candidate && File::open(path).is_ok_and(|mut file| file.read_exact(&mut header).is_ok()) && header == HEADER
 }
 
 /// Copies a database as it is between two transactions, and checks the copy.
@@ -135,8 +132,7 @@ fn copy_database(from: &Path, to: &Path) -> Result<(), String> {
     source.busy_timeout(TIMEOUT).map_err(to_message)?;
     let mut copy = Connection::open(to).map_err(to_message)?;
     // After a power cut, the copy is useless anyway.
-    copy.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = OFF;")
-        .map_err(to_message)?;
+    copy.execute_batch("PRAGMA synchronous = OFF; PRAGMA journal_mode = OFF;").map_err(to_message)?;
     // In a single step, because a copy in several steps would start again at each write.
     let step = Backup::new(&source, &mut copy).and_then(|backup| backup.step(-1));
     match step.map_err(to_message)? {
@@ -154,9 +150,7 @@ fn check(path: &Path) -> Result<(), String> {
         Ok(answer) if answer == "ok" => Ok(()),
         Ok(answer) => Err(format!("it is damaged: {answer}")),
         Err(error) => match error.sqlite_error_code() {
-            Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => {
-                Err(format!("it is damaged: {error}"))
-            }
+            Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => Err(format!("it is damaged: {error}")),
             // The database needs functions or collations that only the application has.
             _ => Ok(()),
         },

@@ -170,13 +170,9 @@ fn archive_keeps_modes_times_links_and_holes_and_is_refused_if_truncated() {
     sparse.seek(SeekFrom::Start(100 << 20)).unwrap();
     sparse.write_all(b"end").unwrap();
     let _socket = UnixListener::bind(old.join("socket")).unwrap();
-    for (name, mode) in [
-        ("shared", 0o2775),
-        ("program", 0o4755),
-        ("closed/deep", 0o500),
-        ("closed", 0o1500),
-        ("", 0o770),
-    ] {
+    for (name, mode) in
+        [("shared", 0o2775), ("program", 0o4755), ("closed/deep", 0o500), ("closed", 0o1500), ("", 0o770)]
+    {
         fs::set_permissions(old.join(name), Permissions::from_mode(mode)).unwrap();
     }
 
@@ -186,29 +182,17 @@ fn archive_keeps_modes_times_links_and_holes_and_is_refused_if_truncated() {
 
     for name in ["shared", "program", "closed/deep", "closed", "", "sparse"] {
         let [old, new] = [&old, &new].map(|temp_dir| fs::metadata(temp_dir.join(name)).unwrap());
-        assert_eq!(
-            (old.mode(), old.mtime()),
-            (new.mode(), new.mtime()),
-            "{name}"
-        );
+        assert_eq!((old.mode(), old.mtime()), (new.mode(), new.mtime()), "{name}");
     }
-    assert_eq!(
-        names(&new),
-        ["closed", "link", "program", "shared", "sparse"]
-    );
+    assert_eq!(names(&new), ["closed", "link", "program", "shared", "sparse"]);
     assert_eq!(fs::metadata(new.join("program")).unwrap().nlink(), 2);
     assert!(fs::metadata(new.join("sparse")).unwrap().blocks() < 1000);
     for cut in (0..archive.len()).step_by(97) {
         let scratch = tempfile::tempdir().unwrap();
-        assert!(
-            archive::unpack(&archive[..cut], scratch.path()).is_err(),
-            "{cut}"
-        );
+        assert!(archive::unpack(&archive[..cut], scratch.path()).is_err(), "{cut}");
     }
     let mut plain = Vec::new();
-    flate2::read::GzDecoder::new(&archive[..])
-        .read_to_end(&mut plain)
-        .unwrap();
+    flate2::read::GzDecoder::new(&archive[..]).read_to_end(&mut plain).unwrap();
     let end = plain.iter().rposition(|byte| *byte != 0).unwrap();
     let cut = &plain[..end.next_multiple_of(512)];
     let refused = archive::unpack(cut, tempfile::tempdir().unwrap().path()).unwrap_err();
@@ -220,10 +204,7 @@ fn import_changes_only_what_the_archive_names() {
     let temp_dir = tempfile::tempdir().unwrap();
     let [live, new, aside] = ["live", "new", "aside"].map(|name| temp_dir.path().join(name));
     fs::create_dir(&aside).unwrap();
-    write(
-        &live,
-        &["kept", "both/kept", "both/replaced", "site.db-wal", "link"],
-    );
+    write(&live, &["kept", "both/kept", "both/replaced", "site.db-wal", "link"]);
     fs::set_permissions(live.join("both"), Permissions::from_mode(0o2700)).unwrap();
     write(&new, &["both/replaced", "both/new", "added/file"]);
     fs::write(new.join("both/replaced"), "newer").unwrap();
@@ -234,23 +215,13 @@ fn import_changes_only_what_the_archive_names() {
 
     assert_eq!(names(&live), ["added", "both", "kept", "link", "site.db"]);
     assert_eq!(names(&live.join("both")), ["kept", "new", "replaced"]);
-    assert_eq!(
-        fs::read_to_string(live.join("both/replaced")).unwrap(),
-        "newer"
-    );
-    assert_eq!(
-        fs::metadata(live.join("both")).unwrap().mode() & 0o7777,
-        0o2700
-    );
+    assert_eq!(fs::read_to_string(live.join("both/replaced")).unwrap(), "newer");
+    assert_eq!(fs::metadata(live.join("both")).unwrap().mode() & 0o7777, 0o2700);
 
     fs::remove_dir_all(&new).unwrap();
     write(&new, &["another", "both"]);
     let refused = merge(&new, &live, &aside).unwrap_err();
-    assert!(
-        refused.reason.contains("`both` is a file"),
-        "{}",
-        refused.reason
-    );
+    assert!(refused.reason.contains("`both` is a file"), "{}", refused.reason);
     assert_eq!(names(&live), ["added", "both", "kept", "link", "site.db"]);
 }
 
@@ -290,12 +261,7 @@ fn backup_has_every_transaction_that_an_application_committed_before() {
         let mut counting = counting.stdout(Stdio::null()).spawn().unwrap();
 
         for round in 0..10 {
-            let committed = || {
-                fs::read_to_string(live.join("count"))
-                    .ok()?
-                    .parse::<u32>()
-                    .ok()
-            };
+            let committed = || fs::read_to_string(live.join("count")).ok()?.parse::<u32>().ok();
             let before = loop {
                 if let Some(count) = committed().filter(|count| *count > round) {
                     break count;
@@ -331,9 +297,7 @@ fn damaged_database_is_reported() {
     file.seek(SeekFrom::Start(4096)).unwrap();
     io::copy(&mut io::repeat(7).take(4096), &mut file).unwrap();
 
-    let failures = Copies::new()
-        .unwrap()
-        .add_databases_of(&Part::all_of(temp_dir.path()));
+    let failures = Copies::new().unwrap().add_databases_of(&Part::all_of(temp_dir.path()));
 
     assert_eq!(failures[0].0, Path::new("./site.db"));
     assert!(failures[0].1.contains("damaged"), "{failures:?}");

@@ -25,11 +25,7 @@ use crate::{ClientTask, DataSelector, failed};
 const ARRIVED: u64 = 1 << 53;
 const OUTDATED: u64 = 1 << 54;
 
-pub(crate) fn run(
-    task: ClientTask,
-    paths: &[PathBuf],
-    selector: &DataSelector,
-) -> Result<(), ToolError> {
+pub(crate) fn run(task: ClientTask, paths: &[PathBuf], selector: &DataSelector) -> Result<(), ToolError> {
     let first = paths.first();
     let first = first.ok_or_else(|| failed("the application has no directory service"))?;
     let replaced = all_replaced(first).map_err(copy_error)?;
@@ -47,18 +43,8 @@ pub(crate) fn run(
             if selector.keep.is_none() {
                 parts.extend(replaced_parts(&replaced).map_err(copy_error)?);
             }
-            let earlier = paths.iter().flat_map(|path| {
-                selector
-                    .also
-                    .iter()
-                    .map(|number| replaced_name(path, *number))
-            });
-            let earlier = earlier.filter_map(|name| {
-                Some(Part {
-                    directory: replaced.parent()?.to_owned(),
-                    name,
-                })
-            });
+            let earlier = paths.iter().flat_map(|path| selector.also.iter().map(|number| replaced_name(path, *number)));
+            let earlier = earlier.filter_map(|name| Some(Part { directory: replaced.parent()?.to_owned(), name }));
             parts.extend(earlier.filter(|part| part.path().exists()));
             if task == ClientTask::Send {
                 moment::send_move(parts, &root, input, output).map_err(copy_error)?;
@@ -68,8 +54,7 @@ pub(crate) fn run(
             }
             // The agent must start nothing here from now on. It must remember that even after a power cut, because
             // another machine will soon have the files.
-            return sync(&replaced)
-                .map_err(|error| failed(format!("could not write to the disk: {error}")));
+            return sync(&replaced).map_err(|error| failed(format!("could not write to the disk: {error}")));
         }
         _ => drop((input, output)),
     }
@@ -90,10 +75,7 @@ fn replaced_parts(replaced: &Path) -> io::Result<Vec<Part>> {
     for entry in fs::read_dir(replaced)? {
         let name = entry?.file_name();
         if !name.as_encoded_bytes().starts_with(b"@") {
-            parts.extend(Part::named(replaced).map(|part| Part {
-                name: part.name.join(name),
-                ..part
-            }));
+            parts.extend(Part::named(replaced).map(|part| Part { name: part.name.join(name), ..part }));
         }
     }
     Ok(parts)
@@ -101,18 +83,10 @@ fn replaced_parts(replaced: &Path) -> io::Result<Vec<Part>> {
 
 /// The name in a copy of the files that are kept under a number next to a directory.
 fn replaced_name(directory: &Path, number: u64) -> PathBuf {
-    Path::new(".")
-        .join(REPLACED_FILES)
-        .join(directory.file_name().unwrap_or_default())
-        .join(number.to_string())
+    Path::new(".").join(REPLACED_FILES).join(directory.file_name().unwrap_or_default()).join(number.to_string())
 }
 
-fn receive(
-    task: ClientTask,
-    copy: &StoredCopy,
-    paths: &[PathBuf],
-    selector: &DataSelector,
-) -> Result<(), ToolError> {
+fn receive(task: ClientTask, copy: &StoredCopy, paths: &[PathBuf], selector: &DataSelector) -> Result<(), ToolError> {
     // Parts of the copy may have moved to the live directories already.
     if copy.has_tree() {
         install(copy, paths).map_err(replace_error)?;
@@ -124,9 +98,7 @@ fn receive(
             unpack(&tree)?;
             copy.complete_tree().map_err(replace_error)?;
         }
-        _ => copy
-            .receive(io::stdin().lock(), io::stdout())
-            .map_err(copy_error)?,
+        _ => copy.receive(io::stdin().lock(), io::stdout()).map_err(copy_error)?,
     }
     match (task, selector.keep) {
         (ClientTask::ReceiveRound, _) => Ok(()),
@@ -158,9 +130,7 @@ pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
         let files = KeptFiles::open(path)?;
         files.discard(id | OUTDATED)?;
         let target = files.replaced_directory();
-        let carried = rest
-            .join(REPLACED_FILES)
-            .join(target.file_name().unwrap_or_default());
+        let carried = rest.join(REPLACED_FILES).join(target.file_name().unwrap_or_default());
         if carried.exists() {
             remove_if_present(target)?;
             force_rename(&carried, target)?;
@@ -172,10 +142,7 @@ pub(super) fn install(copy: &StoredCopy, paths: &[PathBuf]) -> io::Result<()> {
 /// Keeps a copy next to the live directories, under a number, and the `earlier` files under theirs. The leader reads
 /// the sizes from the last line.
 fn set_aside(copy: &StoredCopy, paths: &[PathBuf], number: u64, earlier: &[u64]) -> io::Result<()> {
-    let (tree, mut sizes) = (
-        copy.tree()?.ok_or(io::ErrorKind::NotFound)?,
-        BTreeMap::new(),
-    );
+    let (tree, mut sizes) = (copy.tree()?.ok_or(io::ErrorKind::NotFound)?, BTreeMap::new());
     for path in paths {
         let (files, name) = (KeptFiles::open(path)?, path.file_name().unwrap_or_default());
         let kept = files.replaced_path(number);

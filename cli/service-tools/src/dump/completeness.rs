@@ -3,21 +3,12 @@
 
 /// The first lines of dumps, and the last ones that the same programs write.
 const DUMPS: [(&str, &str); 5] = [
-    (
-        "-- PostgreSQL database dump",
-        "-- PostgreSQL database dump complete",
-    ),
-    (
-        "-- PostgreSQL database cluster dump",
-        "-- PostgreSQL database cluster dump complete",
-    ),
+    ("-- PostgreSQL database dump", "-- PostgreSQL database dump complete"),
+    ("-- PostgreSQL database cluster dump", "-- PostgreSQL database cluster dump complete"),
     ("-- MySQL dump ", "-- Dump completed"),
     ("-- MariaDB dump ", "-- Dump completed"),
     // With `--skip-comments`, and from phpMyAdmin and others, there is only this.
-    (
-        "SET @ OLD_CHARACTER_SET_CLIENT = ",
-        "SET CHARACTER_SET_CLIENT = @ OLD_CHARACTER_SET_CLIENT ",
-    ),
+    ("SET @ OLD_CHARACTER_SET_CLIENT = ", "SET CHARACTER_SET_CLIENT = @ OLD_CHARACTER_SET_CLIENT "),
 ];
 
 /// The last lines that are still missing. One file may have several dumps.

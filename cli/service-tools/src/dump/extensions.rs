@@ -20,10 +20,7 @@ impl Extensions {
             let (name, schema) = fact.strip_prefix("extension ")?.split_once(' ')?;
             Some((name.to_owned(), schema.to_owned()))
         });
-        Self {
-            usable: facts.collect(),
-            advice: Vec::new(),
-        }
+        Self { usable: facts.collect(), advice: Vec::new() }
     }
 
     /// Sees the beginning of a statement.

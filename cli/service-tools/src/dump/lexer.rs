@@ -70,19 +70,12 @@ impl Lexer {
 
     /// Starts a new statement with the same rules.
     pub(super) fn for_next_statement(&self) -> Self {
-        Self {
-            open: OpenToken::Nothing,
-            is_conditional: false,
-            ..self.clone()
-        }
+        Self { open: OpenToken::Nothing, is_conditional: false, ..self.clone() }
     }
 
     /// True in the middle of a string, a name or a comment.
     pub(super) fn is_mid_token(&self) -> bool {
-        !matches!(
-            self.open,
-            OpenToken::Nothing | OpenToken::Word | OpenToken::Line
-        )
+        !matches!(self.open, OpenToken::Nothing | OpenToken::Word | OpenToken::Line)
     }
 
     /// The token that `text` begins with, or continues, and its length; none if more text is needed. A long token is returned
@@ -164,11 +157,7 @@ impl Lexer {
     }
 
     fn quotes(&mut self, kind: TokenKind, end: u8, has_escapes: bool) -> (TokenKind, usize) {
-        self.open = OpenToken::Quotes {
-            kind,
-            end,
-            has_escapes,
-        };
+        self.open = OpenToken::Quotes { kind, end, has_escapes };
         (kind, 1)
     }
 
@@ -178,12 +167,8 @@ impl Lexer {
     }
 
     fn begin_comment(&mut self, text: &[u8]) -> (TokenKind, usize) {
-        let prefix = [&b"/*!"[..], b"/*M!"]
-            .into_iter()
-            .find(|prefix| text.starts_with(prefix));
-        let is_code = !CLIENT_ONLY_COMMENTS
-            .iter()
-            .any(|begin| text.starts_with(begin));
+        let prefix = [&b"/*!"[..], b"/*M!"].into_iter().find(|prefix| text.starts_with(prefix));
+        let is_code = !CLIENT_ONLY_COMMENTS.iter().any(|begin| text.starts_with(begin));
         match prefix {
             Some(prefix) if self.dialect == Dialect::Mysql && is_code => {
                 self.is_conditional = true;
@@ -207,15 +192,9 @@ impl Lexer {
                 let length = count(text, |byte| !self.ends_line(byte));
                 (TokenKind::Comment, (length, false))
             }
-            OpenToken::Quotes {
-                kind,
-                end,
-                has_escapes,
-            } => (*kind, quoted(text, *end, *has_escapes, is_end)),
+            OpenToken::Quotes { kind, end, has_escapes } => (*kind, quoted(text, *end, *has_escapes, is_end)),
             OpenToken::Dollars(tag) => (TokenKind::String, dollar_quoted(text, tag, is_end)),
-            OpenToken::Comment { depth } => {
-                (TokenKind::Comment, comment(text, depth, is_nested, is_end))
-            }
+            OpenToken::Comment { depth } => (TokenKind::Comment, comment(text, depth, is_nested, is_end)),
         };
         if is_closed {
             self.open = OpenToken::Nothing;
@@ -290,9 +269,7 @@ fn is_space(byte: u8) -> bool {
 
 /// The tag that begins here, with both dollar signs. `$1` is a parameter.
 fn tag(text: &[u8]) -> Option<&[u8]> {
-    let length = count(&text[1..], |byte| {
-        byte.is_ascii_alphanumeric() || matches!(byte, b'_' | 0x80..)
-    });
+    let length = count(&text[1..], |byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | 0x80..));
     let is_tag = text.get(1 + length) == Some(&b'$') && !text[1].is_ascii_digit();
     is_tag.then(|| &text[..length + 2])
 }

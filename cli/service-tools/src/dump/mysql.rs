@@ -46,28 +46,9 @@ const AMBIGUOUS: [&str; 5] = ["BIG5", "CP932", "GB18030", "GBK", "SJIS"];
 /// versions of MariaDB.
 const COLLATIONS: [(&str, [&str; 4]); 4] = [
     ("_bin", ["0900_bin", "nopad_bin", "bin", "bin"]),
-    (
-        "_cs",
-        ["0900_as_cs", "uca1400_nopad_as_cs", "nopad_bin", "bin"],
-    ),
-    (
-        "_as_ci",
-        [
-            "0900_as_ci",
-            "uca1400_nopad_as_ci",
-            "unicode_520_nopad_ci",
-            "unicode_520_ci",
-        ],
-    ),
-    (
-        "",
-        [
-            "0900_ai_ci",
-            "uca1400_nopad_ai_ci",
-            "unicode_520_nopad_ci",
-            "unicode_520_ci",
-        ],
-    ),
+    ("_cs", ["0900_as_cs", "uca1400_nopad_as_cs", "nopad_bin", "bin"]),
+    ("_as_ci", ["0900_as_ci", "uca1400_nopad_as_ci", "unicode_520_nopad_ci", "unicode_520_ci"]),
+    ("", ["0900_ai_ci", "uca1400_nopad_ai_ci", "unicode_520_nopad_ci", "unicode_520_ci"]),
 ];
 const CHARACTER_SET: &str = "utf8mb4_";
 
@@ -84,10 +65,7 @@ impl Mysql {
     pub(crate) fn new(info: &str) -> Self {
         let mut info = info.lines();
         let version = info.next().unwrap_or_default();
-        let major = version
-            .split('.')
-            .next()
-            .and_then(|major| major.parse::<u32>().ok());
+        let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
         let names = info.filter_map(|fact| fact.split('\t').next());
         Self {
             is_mysql_8: !version.contains("MariaDB") && major >= Some(8),
@@ -118,11 +96,7 @@ impl Mysql {
     }
 
     /// The names and modes in a statement that this server does not know, and what to write instead.
-    fn replacements(
-        &mut self,
-        statement: &Statement<'_>,
-        head: &str,
-    ) -> Vec<(Range<usize>, String)> {
+    fn replacements(&mut self, statement: &Statement<'_>, head: &str) -> Vec<(Range<usize>, String)> {
         let is_setting = head.starts_with("SET ");
         let mut found = Vec::new();
         for token in statement.tokens() {
@@ -154,9 +128,7 @@ impl Rules for Mysql {
             return Ok(Decision::LeaveOut);
         }
         if head.starts_with("USE ") {
-            return Ok(Decision::Database(
-                String::from_utf8_lossy(&statement.name(1)).into_owned(),
-            ));
+            return Ok(Decision::Database(String::from_utf8_lossy(&statement.name(1)).into_owned()));
         }
         let character_set = ["SET NAMES ", "SET CHARACTER_SET_CLIENT = "];
         let character_set = character_set.iter().find_map(|set| head.strip_prefix(set));
@@ -186,9 +158,7 @@ impl Rules for Mysql {
     }
 
     fn explain(&self, reason: &str) -> Option<String> {
-        let line = self
-            .non_utf8_line
-            .filter(|_| reason.contains(BAD_STRING_ERROR))?;
+        let line = self.non_utf8_line.filter(|_| reason.contains(BAD_STRING_ERROR))?;
         Some(format!(
             "the dump is not in the character set that it names: line {line} has the first string that is not UTF-8"
         ))
@@ -210,12 +180,8 @@ fn definer_or_database(statement: &Statement<'_>) -> Option<Range<usize>> {
         return Some(tokens[2].range.clone());
     }
     let is_definition = matches!(keywords.first(), Some(&("ALTER" | "CREATE")));
-    let definer = keywords
-        .windows(2)
-        .position(|pair| pair == ["DEFINER", "="])?;
-    let is_before = !keywords[..definer]
-        .iter()
-        .any(|word| OBJECT_KINDS.contains(word));
+    let definer = keywords.windows(2).position(|pair| pair == ["DEFINER", "="])?;
+    let is_before = !keywords[..definer].iter().any(|word| OBJECT_KINDS.contains(word));
     let last = match keywords.get(definer + 3) {
         Some(&"@") => definer + 4,
         _ => definer + 2,
@@ -229,8 +195,7 @@ fn non_utf8_line(statement: &Statement<'_>) -> Option<u64> {
     let mut is_binary = false;
     let found = statement.tokens().find(|token| {
         let text = &statement.text[token.range.clone()];
-        let is_invalid =
-            !is_binary && token.kind == TokenKind::String && str::from_utf8(text).is_err();
+        let is_invalid = !is_binary && token.kind == TokenKind::String && str::from_utf8(text).is_err();
         is_binary = text.eq_ignore_ascii_case(b"_binary");
         is_invalid
     })?;

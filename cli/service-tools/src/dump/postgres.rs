@@ -22,7 +22,8 @@ pub(crate) const INFO_QUERY: &str = "SELECT 'setting ' || lower(name) FROM pg_se
     JOIN pg_class c ON classid = 'pg_class'::regclass AND objid = c.oid JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE deptype = 'e' AND relkind = 'r' AND NOT has_table_privilege(c.oid, 'INSERT')";
 /// Begins an import. Another session may have left a transaction with a lock open.
-pub(crate) const BEGIN_IMPORT: &str = "BEGIN READ WRITE; SET client_min_messages = warning; SET statement_timeout = 0; SET lock_timeout = '60s'; ";
+pub(crate) const BEGIN_IMPORT: &str =
+    "BEGIN READ WRITE; SET client_min_messages = warning; SET statement_timeout = 0; SET lock_timeout = '60s'; ";
 /// Defines functions that replace tables and other things.
 pub(crate) const FUNCTIONS: &str = include_str!("postgres.sql");
 /// Statements about privileges, which a backup keeps.
@@ -85,7 +86,8 @@ const OPTIONAL: &[&str] = &[
 const UNAVAILABLE: &str =
     "feature_not_supported OR undefined_file OR duplicate_object OR dependent_objects_still_exist";
 /// The errors of a privilege whose object was optional, or belongs to another role.
-const NOT_GRANTABLE: &str = "undefined_table OR undefined_column OR undefined_function OR invalid_schema_name OR invalid_grant_operation";
+const NOT_GRANTABLE: &str =
+    "undefined_table OR undefined_column OR undefined_function OR invalid_schema_name OR invalid_grant_operation";
 /// Statements that create objects, and the function that makes room for each.
 const REPLACING: &[(&str, &str)] = &[
     ("CREATE AGGREGATE ", "pm_replace_function"),
@@ -101,14 +103,7 @@ const REPLACING: &[(&str, &str)] = &[
     ("CREATE VIEW ", "pm_replace"),
 ];
 /// Commands of `psql` that change nothing in a database.
-const COMMANDS: &[&str] = &[
-    "\\echo",
-    "\\pset",
-    "\\restrict",
-    "\\set ON_ERROR_STOP",
-    "\\timing",
-    "\\unrestrict",
-];
+const COMMANDS: &[&str] = &["\\echo", "\\pset", "\\restrict", "\\set ON_ERROR_STOP", "\\timing", "\\unrestrict"];
 
 /// Quotes a statement.
 const TAG: &[u8] = b"$pm$";
@@ -157,10 +152,7 @@ impl Postgres {
     /// The statement for this application. After these errors, the import continues with a warning.
     fn best_effort(&self, statement: &Statement<'_>, errors: &str) -> Vec<u8> {
         let owner = self.owner.as_ref();
-        let text = owner.map_or_else(
-            || statement.text.to_vec(),
-            |owner| owner.replace_in(statement),
-        );
+        let text = owner.map_or_else(|| statement.text.to_vec(), |owner| owner.replace_in(statement));
         if statement.end == StatementEnd::Later {
             return text;
         }
@@ -188,13 +180,9 @@ impl Rules for Postgres {
             return Ok(Decision::LeaveOut);
         }
         let is_setting = head.starts_with("DO '") || head.starts_with("DO E");
-        if self.owner.is_some()
-            && (is_setting || is_one_of(PRIVILEGES))
-            && statement.end != StatementEnd::Later
-        {
+        if self.owner.is_some() && (is_setting || is_one_of(PRIVILEGES)) && statement.end != StatementEnd::Later {
             if self.purpose != LoadPurpose::Import {
-                self.deferred
-                    .extend(self.best_effort(statement, NOT_GRANTABLE));
+                self.deferred.extend(self.best_effort(statement, NOT_GRANTABLE));
             }
             return Ok(Decision::LeaveOut);
         }
@@ -221,9 +209,7 @@ impl Rules for Postgres {
         let mut replacing = REPLACING.iter();
         let replacing = replacing.find(|(prefix, _)| head.starts_with(prefix));
         Ok(match replacing {
-            Some((prefix, _)) if head[prefix.len()..].starts_with("IF NOT EXISTS ") => {
-                Decision::Keep
-            }
+            Some((prefix, _)) if head[prefix.len()..].starts_with("IF NOT EXISTS ") => Decision::Keep,
             Some((prefix, function)) => replace(statement, prefix, function),
             None => Decision::Keep,
         })
@@ -238,9 +224,7 @@ impl Rules for Postgres {
             "\\c" | "\\connect" => {
                 let name = argument.trim_start_matches("-reuse-previous=on ");
                 let name = name.trim_matches(['"', '\'']);
-                Ok(Decision::Database(
-                    name.trim_start_matches("dbname='").to_owned(),
-                ))
+                Ok(Decision::Database(name.trim_start_matches("dbname='").to_owned()))
             }
             "\\encoding" => {
                 let encoding = argument.replace('\'', "");
@@ -269,16 +253,9 @@ impl Rules for Postgres {
     fn last_statements(&self) -> Vec<u8> {
         let end: &[u8] = match self.purpose {
             LoadPurpose::Import | LoadPurpose::Restore => b"\nCOMMIT;\n",
-            LoadPurpose::Test(_) => {
-                b"\nROLLBACK TO loaded; SELECT pg_temp.pm_show_all_rows(); COMMIT;\n"
-            }
+            LoadPurpose::Test(_) => b"\nROLLBACK TO loaded; SELECT pg_temp.pm_show_all_rows(); COMMIT;\n",
         };
-        [
-            b"\nSELECT pg_temp.pm_drop_replaced(); SAVEPOINT loaded;\n",
-            &self.deferred[..],
-            end,
-        ]
-        .concat()
+        [b"\nSELECT pg_temp.pm_drop_replaced(); SAVEPOINT loaded;\n", &self.deferred[..], end].concat()
     }
 
     fn notices(&self) -> Vec<String> {
@@ -288,19 +265,14 @@ impl Rules for Postgres {
             1 => "1 statement".to_owned(),
             several => format!("{several} statements"),
         };
-        notices.push(format!(
-            "left out {accounts} about owners and rights: everything belongs to the application"
-        ));
+        notices.push(format!("left out {accounts} about owners and rights: everything belongs to the application"));
         notices
     }
 }
 
 /// True for `ALTER … OWNER TO …`.
 fn changes_owner(statement: &Statement<'_>) -> bool {
-    let keywords: Vec<String> = statement
-        .tokens()
-        .map(|token| statement.word(&token))
-        .collect();
+    let keywords: Vec<String> = statement.tokens().map(|token| statement.word(&token)).collect();
     matches!(&keywords[..], [.., owner, to, _] if owner == "OWNER" && to == "TO")
 }
 
@@ -308,18 +280,9 @@ fn changes_owner(statement: &Statement<'_>) -> bool {
 fn refresh(statement: &Statement<'_>) -> Vec<u8> {
     let handler = b" EXCEPTION WHEN insufficient_privilege THEN \
         RAISE WARNING 'refresh your materialized views, because one may lack rows: %', SQLERRM; SET LOCAL row_security = on; ";
-    let attempts = [
-        b"BEGIN SET LOCAL row_security = off; ",
-        statement.text,
-        handler,
-        statement.text,
-        b" END",
-    ];
+    let attempts = [b"BEGIN SET LOCAL row_security = off; ", statement.text, handler, statement.text, b" END"];
     // A policy may need a setting of the application's sessions.
-    catching(
-        attempts.concat(),
-        "data_exception OR raise_exception OR object_not_in_prerequisite_state",
-    )
+    catching(attempts.concat(), "data_exception OR raise_exception OR object_not_in_prerequisite_state")
 }
 
 /// Wraps statements, so that a missing privilege, a missing object and these other errors only cause a warning.
@@ -338,13 +301,7 @@ fn catching(statements: Vec<u8>, errors: &str) -> Vec<u8> {
 fn replace(statement: &Statement<'_>, prefix: &str, function: &str) -> Decision {
     let name = statement.name(prefix.split_whitespace().count());
     let name = name.split(|byte| *byte == b'\'').collect::<Vec<_>>();
-    let call = [
-        b"SELECT pg_temp.",
-        function.as_bytes(),
-        b"('",
-        &name.join(&b"''"[..]),
-        b"'); ",
-    ];
+    let call = [b"SELECT pg_temp.", function.as_bytes(), b"('", &name.join(&b"''"[..]), b"'); "];
     let text = match function {
         "pm_replace_function" => statement.insert(0, " OR REPLACE"),
         _ => statement.text.to_vec(),

@@ -14,12 +14,8 @@ pub(super) struct FormerOwner(Vec<u8>);
 impl FormerOwner {
     /// Reads the first statement of a backup. Exports and the backups of earlier releases do not have it.
     pub(super) fn read(statement: &Statement<'_>) -> Option<Self> {
-        let literal = statement
-            .text
-            .strip_prefix(POSTGRES_BACKUP_START.as_bytes())?;
-        Some(Self(
-            literal.strip_prefix(b"'")?.strip_suffix(b"';")?.to_vec(),
-        ))
+        let literal = statement.text.strip_prefix(POSTGRES_BACKUP_START.as_bytes())?;
+        Some(Self(literal.strip_prefix(b"'")?.strip_suffix(b"';")?.to_vec()))
     }
 
     /// The text of a statement, with the account that loads it in place of this role.
@@ -30,9 +26,7 @@ impl FormerOwner {
                 && BEFORE_ROLE.contains(&statement.word(before).as_str())
                 && statement.text.get(token.range.end) != Some(&b'.')
         });
-        let edits: Vec<_> = roles
-            .map(|(_, token)| (token.range, "CURRENT_USER".to_owned()))
-            .collect();
+        let edits: Vec<_> = roles.map(|(_, token)| (token.range, "CURRENT_USER".to_owned())).collect();
         statement.replace(&edits)
     }
 }

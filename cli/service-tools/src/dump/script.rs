@@ -33,9 +33,7 @@ pub(super) enum Fragment<'a> {
 impl<'a> Fragment<'a> {
     pub(super) fn text(&self) -> &'a [u8] {
         match self {
-            Self::Space(text) | Self::Comment(text) | Self::More(text) | Self::Command(text, _) => {
-                text
-            }
+            Self::Space(text) | Self::Comment(text) | Self::More(text) | Self::Command(text, _) => text,
             Self::Statement(statement) => statement.text,
         }
     }
@@ -130,12 +128,9 @@ impl<R: Read> Script<R> {
             FragmentKind::Comment => Fragment::Comment(text),
             FragmentKind::More => Fragment::More(text),
             FragmentKind::Command => Fragment::Command(text, self.line),
-            FragmentKind::Statement(end) => Fragment::Statement(Statement {
-                text,
-                end,
-                line: self.line,
-                lexer: &self.lexer,
-            }),
+            FragmentKind::Statement(end) => {
+                Fragment::Statement(Statement { text, end, line: self.line, lexer: &self.lexer })
+            }
         }))
     }
 
@@ -171,22 +166,15 @@ impl<R: Read> Script<R> {
             self.shape.observe(kind, &self.buffer[text]);
         }
         Ok(match kind {
-            TokenKind::Delimiter if self.shape.is_closed() => {
-                Some(self.end_statement(StatementEnd::AtDelimiter))
-            }
-            _ if self.fragment.len() >= STATEMENT_MAX_BYTES => {
-                Some(self.end_statement(StatementEnd::Later))
-            }
+            TokenKind::Delimiter if self.shape.is_closed() => Some(self.end_statement(StatementEnd::AtDelimiter)),
+            _ if self.fragment.len() >= STATEMENT_MAX_BYTES => Some(self.end_statement(StatementEnd::Later)),
             _ => None,
         })
     }
 
     /// Reads more input, unless the piece is part of something long and can be passed on first.
     fn read(&mut self) -> Result<Option<FragmentKind>, ScriptError> {
-        let is_long = matches!(
-            self.state,
-            ScriptState::LongStatement | ScriptState::Rows { .. }
-        );
+        let is_long = matches!(self.state, ScriptState::LongStatement | ScriptState::Rows { .. });
         if is_long && !self.fragment.is_empty() {
             return Ok(Some(FragmentKind::More));
         }
@@ -206,9 +194,7 @@ impl<R: Read> Script<R> {
         }
         self.state = match end {
             StatementEnd::Later => ScriptState::LongStatement,
-            _ if std::mem::take(&mut self.shape).has_rows => ScriptState::Rows {
-                is_line_start: false,
-            },
+            _ if std::mem::take(&mut self.shape).has_rows => ScriptState::Rows { is_line_start: false },
             _ => ScriptState::Between,
         };
         match is_continued {
@@ -221,9 +207,7 @@ impl<R: Read> Script<R> {
     fn is_command(&self, kind: TokenKind, text: &[u8]) -> bool {
         match self.lexer.dialect {
             Dialect::Postgres => kind == TokenKind::Symbol && text == b"\\",
-            Dialect::Mysql => {
-                self.state == ScriptState::Between && text.eq_ignore_ascii_case(b"DELIMITER")
-            }
+            Dialect::Mysql => self.state == ScriptState::Between && text.eq_ignore_ascii_case(b"DELIMITER"),
         }
     }
 
@@ -236,9 +220,7 @@ impl<R: Read> Script<R> {
         }
         let line = &rest[..end.map_or(rest.len(), |end| end + 1)];
         self.fragment.end += line.len();
-        let mut words = line
-            .split(u8::is_ascii_whitespace)
-            .filter(|word| !word.is_empty());
+        let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         if let (Dialect::Mysql, Some(delimiter)) = (self.lexer.dialect, words.nth(1)) {
             self.lexer.delimiter = delimiter.to_vec();
         }
@@ -254,10 +236,7 @@ impl<R: Read> Script<R> {
             return self.read();
         }
         if rest.is_empty() {
-            return Err(ScriptError::Unfinished(
-                "the rows of COPY",
-                self.statement_line,
-            ));
+            return Err(ScriptError::Unfinished("the rows of COPY", self.statement_line));
         }
         let last = LAST_ROW.iter().find(|row| rest.starts_with(row));
         let last = last.map(|row| row.len());
@@ -269,9 +248,7 @@ impl<R: Read> Script<R> {
         }
         let end = rest.iter().position(|byte| *byte == b'\n');
         self.fragment.end += end.map_or(rest.len(), |end| end + 1);
-        self.state = ScriptState::Rows {
-            is_line_start: end.is_some(),
-        };
+        self.state = ScriptState::Rows { is_line_start: end.is_some() };
         Ok(None)
     }
 
@@ -405,19 +382,14 @@ mod tests {
 
         let found = fragments(Dialect::Postgres, &script);
 
-        let expected =
-            statements.map(|statement| statement.trim().replace("/* a /* b; */ c; */ ", ""));
+        let expected = statements.map(|statement| statement.trim().replace("/* a /* b; */ c; */ ", ""));
         assert_eq!(found, expected);
     }
 
     #[test]
     fn backslash_is_an_escape_in_strings_of_old_postgres_dumps() {
         let script = "SET standard_conforming_strings = off;SELECT 'it\\'s;';SELECT 2;";
-        let expected = [
-            "SET standard_conforming_strings = off;",
-            "SELECT 'it\\'s;';",
-            "SELECT 2;",
-        ];
+        let expected = ["SET standard_conforming_strings = off;", "SELECT 'it\\'s;';", "SELECT 2;"];
         assert_eq!(fragments(Dialect::Postgres, script), expected);
     }
 
@@ -428,14 +400,7 @@ mod tests {
             let copy = "COPY \"from\".stdin (a, b) FROM stdin;";
             let script = format!("{copy}{rows}SELECT 1;COPY t TO stdout;\\connect b{end}SELECT 2;");
             let command = format!("\\connect b{end}");
-            let expected = [
-                copy,
-                &rows,
-                "SELECT 1;",
-                "COPY t TO stdout;",
-                &command,
-                "SELECT 2;",
-            ];
+            let expected = [copy, &rows, "SELECT 1;", "COPY t TO stdout;", &command, "SELECT 2;"];
             assert_eq!(fragments(Dialect::Postgres, &script), expected);
         }
     }
@@ -452,10 +417,7 @@ mod tests {
             "DELIMITER ;\n",
             "SELECT 'a\nDELIMITER $$\n';",
         ];
-        let script = format!(
-            "/*M!999999\\- enable the sandbox mode */\n-- it's\n{}",
-            expected.join(" ")
-        );
+        let script = format!("/*M!999999\\- enable the sandbox mode */\n-- it's\n{}", expected.join(" "));
         assert_eq!(fragments(Dialect::Mysql, &script), expected);
     }
 
@@ -463,10 +425,7 @@ mod tests {
     fn long_statements_and_rows_are_read_in_chunks() {
         let long = "x'';\n".repeat(STATEMENT_MAX_BYTES);
         let insert = format!("INSERT INTO t VALUES ('{long}');");
-        let rows = format!(
-            "COPY t FROM stdin;\n{long}{}\n\\.\n",
-            long.replace('\n', "")
-        );
+        let rows = format!("COPY t FROM stdin;\n{long}{}\n\\.\n", long.replace('\n', ""));
         let script = format!("{insert}{rows}SELECT 1;");
 
         let found = fragments(Dialect::Postgres, &script);
@@ -480,21 +439,12 @@ mod tests {
     #[test]
     fn truncated_script_is_detected() {
         let postgres = |text: &str| parse_error(Dialect::Postgres, text);
-        assert_eq!(
-            postgres("SELECT 1;\nSELECT 'a;\n"),
-            "a string or comment, line 2"
-        );
+        assert_eq!(postgres("SELECT 1;\nSELECT 'a;\n"), "a string or comment, line 2");
         assert_eq!(postgres("SELECT 1;\n/* a"), "a string or comment, line 1");
         assert_eq!(postgres("SELECT $a$ b; $a"), "a string or comment, line 1");
-        assert_eq!(
-            postgres("\nCOPY t FROM stdin;\n1\n2"),
-            "the rows of COPY, line 2"
-        );
+        assert_eq!(postgres("\nCOPY t FROM stdin;\n1\n2"), "the rows of COPY, line 2");
         assert_eq!(postgres("COPY t FROM stdin;\n\\."), "complete");
-        assert_eq!(
-            parse_error(Dialect::Mysql, "SELECT `a;"),
-            "a string or comment, line 1"
-        );
+        assert_eq!(parse_error(Dialect::Mysql, "SELECT `a;"), "a string or comment, line 1");
         assert_eq!(parse_error(Dialect::Mysql, "SELECT 1; -- it's"), "complete");
     }
 }

@@ -37,9 +37,7 @@ impl<'a> Statement<'a> {
                 let start = at;
                 let (kind, length) = lexer.next(&text[at..], true)?;
                 at += length;
-                if let TokenKind::Word | TokenKind::Name | TokenKind::String | TokenKind::Symbol =
-                    kind
-                {
+                if let TokenKind::Word | TokenKind::Name | TokenKind::String | TokenKind::Symbol = kind {
                     let range = start..at;
                     return Some(Token { kind, range });
                 }

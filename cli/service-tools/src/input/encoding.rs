@@ -9,10 +9,7 @@ const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 const COMMENTS: [&[u8]; 3] = [b"--", b"/*", b"#"];
 
 /// Returns a decoder for a file with this beginning.
-pub(super) fn decode(
-    head: &[u8],
-    mut file: Box<dyn Read + Send>,
-) -> io::Result<Box<dyn Read + Send>> {
+pub(super) fn decode(head: &[u8], mut file: Box<dyn Read + Send>) -> io::Result<Box<dyn Read + Send>> {
     let is_big_endian = match head {
         [0xfe, 0xff, ..] => Some(true),
         [0xff, 0xfe, ..] => Some(false),
@@ -22,12 +19,7 @@ pub(super) fn decode(
         _ => None,
     };
     if let Some(is_big_endian) = is_big_endian {
-        return Ok(Box::new(Utf16 {
-            file,
-            is_big_endian,
-            surrogate: None,
-            text: Cursor::default(),
-        }));
+        return Ok(Box::new(Utf16 { file, is_big_endian, surrogate: None, text: Cursor::default() }));
     }
     let mut text = head;
     if let Some(rest) = text.strip_prefix(UTF_8_BOM) {
@@ -66,10 +58,7 @@ impl<R: Read> Utf16<R> {
     /// Decodes the next chunk; an empty one means the end.
     fn decode(&mut self) -> io::Result<String> {
         let mut bytes = Vec::new();
-        self.file
-            .by_ref()
-            .take(CHUNK_BYTES)
-            .read_to_end(&mut bytes)?;
+        self.file.by_ref().take(CHUNK_BYTES).read_to_end(&mut bytes)?;
         let units = bytes.chunks(2).map(|unit| match *unit {
             [first, second] if self.is_big_endian => u16::from_be_bytes([first, second]),
             [first, second] => u16::from_le_bytes([first, second]),
@@ -98,9 +87,7 @@ impl<R: Read> Utf16<R> {
 fn is_misread(text: &str) -> bool {
     text.match_indices('├').any(|(at, sign)| {
         let next = text[at + sign.len()..].chars().next();
-        next.is_some_and(|next| {
-            next.is_alphanumeric() && !next.is_ascii() || ('╔'..='╬').contains(&next)
-        })
+        next.is_some_and(|next| next.is_alphanumeric() && !next.is_ascii() || ('╔'..='╬').contains(&next))
     })
 }
 

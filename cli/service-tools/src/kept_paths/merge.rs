@@ -68,10 +68,7 @@ fn move_entry(source: &Path, target: &Path) -> io::Result<()> {
 
 fn remove_sidecars(database: &Path) -> io::Result<()> {
     let sidecars = SIDECARS.map(|suffix| with_suffix(database, suffix));
-    sidecars
-        .iter()
-        .filter(|path| path.is_file())
-        .try_for_each(fs::remove_file)
+    sidecars.iter().filter(|path| path.is_file()).try_for_each(fs::remove_file)
 }
 
 fn is_sidecar(path: &Path) -> bool {
@@ -93,9 +90,7 @@ fn is_duplicate(source: &Path, target: &Path) -> io::Result<bool> {
     }
     for suffix in [""].iter().chain(&SIDECARS) {
         let [first, second] = [source, target].map(|path| with_suffix(path, suffix));
-        if first.is_file() != second.is_file()
-            || first.is_file() && !has_same_bytes(&first, &second)?
-        {
+        if first.is_file() != second.is_file() || first.is_file() && !has_same_bytes(&first, &second)? {
             return Ok(false);
         }
     }
@@ -126,18 +121,11 @@ fn make_writable(directory: &Path) -> io::Result<()> {
 
 /// The relative paths of everything but directories. Empty if the directory does not exist.
 pub(super) fn files_below(root: &Path) -> io::Result<Vec<PathBuf>> {
-    let (mut open, mut files) = (
-        Vec::from_iter(is_directory(root).then(PathBuf::new)),
-        Vec::new(),
-    );
+    let (mut open, mut files) = (Vec::from_iter(is_directory(root).then(PathBuf::new)), Vec::new());
     while let Some(directory) = open.pop() {
         for entry in fs::read_dir(root.join(&directory))? {
             let entry = entry?;
-            let list = if entry.file_type()?.is_dir() {
-                &mut open
-            } else {
-                &mut files
-            };
+            let list = if entry.file_type()?.is_dir() { &mut open } else { &mut files };
             list.push(directory.join(entry.file_name()));
         }
     }

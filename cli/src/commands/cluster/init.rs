@@ -92,9 +92,7 @@ struct InitOutput {
 
 pub(crate) fn run(arguments: &InitArguments, output: Output) -> CommandResult {
     let (created, directory) = create(arguments, NodeSettings::from(arguments.settings.clone()))?;
-    output.result(&created, |created| {
-        human(created, &directory, arguments.no_login)
-    })
+    output.result(&created, |created| human(created, &directory, arguments.no_login))
 }
 
 /// Creates a cluster with the default flags, and neither logs in nor prints anything.
@@ -106,22 +104,14 @@ pub(crate) fn create_with_defaults(hostname: &str, overrides: NodeSettings) -> C
     create(&arguments, overrides).map(drop)
 }
 
-fn create(
-    arguments: &InitArguments,
-    overrides: NodeSettings,
-) -> CommandResult<(InitOutput, NodeDirectory)> {
+fn create(arguments: &InitArguments, overrides: NodeSettings) -> CommandResult<(InitOutput, NodeDirectory)> {
     let hostname = checked_hostname(&arguments.hostname)?;
     check_ttl(arguments.node_ttl.0)?;
     let settings = configuration::settings(&arguments.configuration, overrides.clone())?;
-    let directory =
-        NodeDirectory::lock(&configuration::data_directory(&settings)).map_err(explain)?;
+    let directory = NodeDirectory::lock(&configuration::data_directory(&settings)).map_err(explain)?;
     check_not_a_node(&directory)?;
     let plan = first_plan(settings)?;
-    let cluster: String = random_text()
-        .map_err(explain)?
-        .chars()
-        .take(CLUSTER_ID_CHARACTERS)
-        .collect();
+    let cluster: String = random_text().map_err(explain)?.chars().take(CLUSTER_ID_CHARACTERS).collect();
     let authority = Authority::create(&cluster, now()).map_err(failed)?;
     let token = JoinToken {
         endpoints: vec![plan.advertise().to_string()],
@@ -135,9 +125,7 @@ fn create(
         node: FIRST_NODE,
         roles: BTreeSet::from([Role::Pacemaker, Role::Heart, Role::Router]),
     };
-    let identity = authority
-        .issue(&subject, now(), arguments.certificate_ttl.0)
-        .map_err(failed)?;
+    let identity = authority.issue(&subject, now(), arguments.certificate_ttl.0).map_err(failed)?;
     let mut record = directory.record().map_err(explain)?;
     record.node = Some(FIRST_NODE);
     record.remember(overrides, &plan);
@@ -148,9 +136,7 @@ fn create(
     if !arguments.no_login {
         log_in(&plan.api(), &administrator_token, Some(&identity.authority))?;
     }
-    directory
-        .save_identity(&identity, Some(&authority.key_pem()))
-        .map_err(explain)?;
+    directory.save_identity(&identity, Some(&authority.key_pem())).map_err(explain)?;
     let expires = now().after(arguments.token_ttl.0);
     let created = InitOutput {
         cluster,
@@ -178,11 +164,7 @@ fn first_plan(settings: NodeSettings) -> CommandResult<NodePlan> {
 }
 
 /// The state that the cluster begins with.
-fn initial_settings(
-    arguments: &InitArguments,
-    hostname: String,
-    token: &JoinToken,
-) -> CommandResult<InitialSettings> {
+fn initial_settings(arguments: &InitArguments, hostname: String, token: &JoinToken) -> CommandResult<InitialSettings> {
     Ok(InitialSettings {
         hostname,
         administrator_token: random_text().map_err(explain)?,
@@ -231,10 +213,7 @@ fn check_not_a_node(directory: &NodeDirectory) -> CommandResult {
     Err(CommandError::new(
         code::IN_USE,
         ACTION,
-        format!(
-            "the data directory {} already belongs to a node",
-            directory.path().display()
-        ),
+        format!("the data directory {} already belongs to a node", directory.path().display()),
     )
     .next("start that node with `pm agent`, or choose another --data-dir"))
 }
@@ -260,10 +239,6 @@ fn checked_hostname(hostname: &str) -> CommandResult<String> {
     if HostPattern::parse(&hostname).is_ok_and(|pattern| !pattern.is_wildcard()) {
         return Ok(hostname);
     }
-    Err(CommandError::new(
-        code::CONFIGURATION_INVALID,
-        ACTION,
-        format!("`{hostname}` is not a hostname"),
-    )
-    .next("--hostname is the domain that generated hostnames end with, such as apps.example.com"))
+    Err(CommandError::new(code::CONFIGURATION_INVALID, ACTION, format!("`{hostname}` is not a hostname"))
+        .next("--hostname is the domain that generated hostnames end with, such as apps.example.com"))
 }

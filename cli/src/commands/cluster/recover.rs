@@ -66,44 +66,29 @@ struct LostPacemaker {
 
 impl From<LostMember> for LostPacemaker {
     fn from(member: LostMember) -> Self {
-        Self {
-            node: member.node,
-            address: member.address,
-        }
+        Self { node: member.node, address: member.address }
     }
 }
 
 /// Checks that the others are lost, asks for confirmation, and recovers.
 pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> CommandResult {
-    let overrides = NodeSettings {
-        data_dir: arguments.data_dir.clone(),
-        ..NodeSettings::default()
-    };
+    let overrides = NodeSettings { data_dir: arguments.data_dir.clone(), ..NodeSettings::default() };
     let settings = configuration::settings(&arguments.configuration, overrides)?;
     // Stays locked to the end. Fails if an agent is running, because that holds the lock.
-    let directory =
-        NodeDirectory::lock_existing(&configuration::data_directory(&settings)).map_err(explain)?;
-    let node = directory.record().map_err(explain)?.node.ok_or_else(|| {
-        CommandError::new(
-            code::NOT_JOINED,
-            ACTION,
-            "this machine has not joined a cluster",
-        )
-    })?;
-    let survivor = Survivor::open(&directory.role("pacemaker"), node.0)
-        .await
-        .map_err(|error| failed(&error))?;
+    let directory = NodeDirectory::lock_existing(&configuration::data_directory(&settings)).map_err(explain)?;
+    let node = directory
+        .record()
+        .map_err(explain)?
+        .node
+        .ok_or_else(|| CommandError::new(code::NOT_JOINED, ACTION, "this machine has not joined a cluster"))?;
+    let survivor = Survivor::open(&directory.role("pacemaker"), node.0).await.map_err(|error| failed(&error))?;
     let (term, entry) = survivor.last_entry();
     let recovered = RecoverOutput {
         node: node.0,
         as_of: survivor.as_of(),
         term,
         entry,
-        lost: survivor
-            .others()
-            .into_iter()
-            .map(LostPacemaker::from)
-            .collect(),
+        lost: survivor.others().into_iter().map(LostPacemaker::from).collect(),
     };
     check_others_down(&recovered.lost).await?;
     if !arguments.yes {
@@ -113,10 +98,7 @@ pub(crate) async fn run(arguments: &RecoverArguments, output: Output) -> Command
         let yes_command = format!("pm cluster recover --yes --data-dir {path}");
         confirm::ask(&warning, "alone", ACTION, &yes_command)?;
     }
-    survivor
-        .continue_alone(now())
-        .await
-        .map_err(|error| failed(&error))?;
+    survivor.continue_alone(now()).await.map_err(|error| failed(&error))?;
     output.result(&recovered, |recovered| {
         format!(
             "{}\nStart the agent: `systemctl start paasmaker`. Then remove the lost machines with `pm node remove`, and add new ones with `pm cluster token --roles pacemaker,heart,router`. `pm cluster bucket` lists backups in a bucket that were made later.",
@@ -140,13 +122,7 @@ async fn check_others_down(lost: &[LostPacemaker]) -> CommandResult {
 }
 
 fn summary(recovered: &RecoverOutput, removal_text: &str) -> String {
-    let RecoverOutput {
-        node,
-        as_of,
-        term,
-        entry,
-        lost,
-    } = recovered;
+    let RecoverOutput { node, as_of, term, entry, lost } = recovered;
     let has = format!(
         "Node {node} has the state of the cluster from {} (entry {entry} of term {term}); later changes are lost.",
         ago(*as_of)
@@ -154,10 +130,7 @@ fn summary(recovered: &RecoverOutput, removal_text: &str) -> String {
     if lost.is_empty() {
         return format!("{has} It is the only pacemaker.");
     }
-    let lost: Vec<String> = lost
-        .iter()
-        .map(|lost| format!("node {} ({})", lost.node, lost.address))
-        .collect();
+    let lost: Vec<String> = lost.iter().map(|lost| format!("node {} ({})", lost.node, lost.address)).collect();
     let lost = lost.join(", ");
     format!("{has} These pacemakers {removal_text}: {lost}.")
 }

@@ -15,23 +15,16 @@ const HEAD_MAX_BYTES: usize = 64 * 1024;
 ///
 /// Does not resolve the name: `*.localhost` works in browsers, but not on every machine.
 pub(crate) async fn get_status(router: &str, url: &str) -> CommandResult<u16> {
-    let failed =
-        |reason: String| CommandError::failed(format!("get a response from {url}"), reason);
+    let failed = |reason: String| CommandError::failed(format!("get a response from {url}"), reason);
     let head = match tokio::time::timeout(ANSWER_LIMIT, exchange(router, url)).await {
         Ok(Ok(head)) => head,
         Ok(Err(error)) => return Err(failed(error.to_string())),
         Err(_) => {
-            return Err(failed(format!(
-                "no response within {}s",
-                ANSWER_LIMIT.as_secs()
-            )));
+            return Err(failed(format!("no response within {}s", ANSWER_LIMIT.as_secs())));
         }
     };
     if head.to_ascii_lowercase().contains("\nx-pm-router-error:") {
-        return Err(failed(format!(
-            "the router responded: {}",
-            first_line(&head)
-        )));
+        return Err(failed(format!("the router responded: {}", first_line(&head))));
     }
     status(&head).ok_or_else(|| failed(format!("the response is not HTTP: {}", first_line(&head))))
 }

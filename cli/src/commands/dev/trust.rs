@@ -14,15 +14,12 @@ pub(super) const FILE: &str = "root.pem";
 /// Makes the cluster sign certificates, unless another authority is configured, and writes the root certificate.
 pub(super) async fn set_up_tls(node: &RunningNode, data: &Path) -> CommandResult {
     let url = &node.addresses.api;
-    let failed =
-        |error: pacemaker_client::Error| CommandError::api("sign certificates", url, &error);
+    let failed = |error: pacemaker_client::Error| CommandError::api("sign certificates", url, &error);
     let client = Client::new(std::slice::from_ref(url), &node.administrator_token);
     let client = client.map_err(failed)?;
     let mut known = client.get(&LIST, (), &NoQuery {}).await.map_err(failed)?;
     if known.authority.is_none() {
-        let request = AuthorityRequest {
-            authority: Some(NewAuthority::Cluster {}),
-        };
+        let request = AuthorityRequest { authority: Some(NewAuthority::Cluster {}) };
         let set = client.change(&SET_AUTHORITY, (), &request, None).await;
         set.map_err(failed)?;
         known = client.get(&LIST, (), &NoQuery {}).await.map_err(failed)?;
@@ -31,6 +28,5 @@ pub(super) async fn set_up_tls(node: &RunningNode, data: &Path) -> CommandResult
         return Ok(());
     };
     let path = data.join(FILE);
-    std::fs::write(&path, root)
-        .map_err(|error| CommandError::file(format!("write {}", path.display()), &error))
+    std::fs::write(&path, root).map_err(|error| CommandError::file(format!("write {}", path.display()), &error))
 }

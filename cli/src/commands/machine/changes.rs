@@ -17,10 +17,7 @@ pub(super) const REDIS_MASK: &str = "/etc/systemd/system/redis-server.service";
 /// The switches for forwarding, and the folders of the settings that change with them: for IPv4, and for IPv6.
 pub(super) const FORWARDING: [(&str, &str); 2] = [
     ("/proc/sys/net/ipv4/ip_forward", "/proc/sys/net/ipv4/"),
-    (
-        "/proc/sys/net/ipv6/conf/all/forwarding",
-        "/proc/sys/net/ipv6/",
-    ),
+    ("/proc/sys/net/ipv6/conf/all/forwarding", "/proc/sys/net/ipv6/"),
 ];
 
 /// The changes to a server.
@@ -48,25 +45,15 @@ impl Changes {
         if has_service || Path::new(RECORD).exists() {
             return Ok(());
         }
-        let interfaces = fs::read_dir("/proc/sys/net/ipv6/conf")
-            .into_iter()
-            .flatten()
-            .flatten();
+        let interfaces = fs::read_dir("/proc/sys/net/ipv6/conf").into_iter().flatten().flatten();
         let settings = FORWARDING.iter().map(|(switch, _)| PathBuf::from(switch));
         // The kernel changes this one together with `ip_forward`.
         let settings = settings.chain(["/proc/sys/net/ipv4/conf/all/accept_redirects".into()]);
-        let settings =
-            settings.chain(interfaces.map(|interface| interface.path().join("accept_ra")));
-        let paths = [PROGRAM, SETTINGS, REDIS_MASK]
-            .map(PathBuf::from)
-            .into_iter();
+        let settings = settings.chain(interfaces.map(|interface| interface.path().join("accept_ra")));
+        let paths = [PROGRAM, SETTINGS, REDIS_MASK].map(PathBuf::from).into_iter();
         let changes = Self {
-            absent: paths
-                .filter(|path| path.symlink_metadata().is_err())
-                .collect(),
-            kernel: settings
-                .filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?)))
-                .collect(),
+            absent: paths.filter(|path| path.symlink_metadata().is_err()).collect(),
+            kernel: settings.filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?))).collect(),
             packages: BTreeSet::new(),
         };
         changes.save()

@@ -45,16 +45,11 @@ fn stored() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
     };
     let mut settings = configured()?.or(record.given);
     settings.advertise = settings.advertise.or(record.found);
-    settings
-        .roles
-        .get_or_insert_with(|| identity.roles.iter().copied().collect());
+    settings.roles.get_or_insert_with(|| identity.roles.iter().copied().collect());
     let plan = NodePlan::new(settings, &[]).map_err(explain)?;
     let restoring = std::fs::read_to_string(data_directory()?.join(RESTORING));
     let node = NodeFacts {
-        restoring: restoring
-            .ok()
-            .and_then(|made| made.parse().ok())
-            .map(Timestamp),
+        restoring: restoring.ok().and_then(|made| made.parse().ok()).map(Timestamp),
         id: identity.node,
         cluster: identity.cluster,
         authority: identity.authority,
@@ -70,10 +65,7 @@ fn stored() -> CommandResult<Option<(NodeFacts, NodePlan)>> {
 
 /// The settings in `paasmaker.yml`.
 pub(super) fn configured() -> CommandResult<NodeSettings> {
-    configuration::settings(
-        &ConfigurationArguments { config: None },
-        NodeSettings::default(),
-    )
+    configuration::settings(&ConfigurationArguments { config: None }, NodeSettings::default())
 }
 
 pub(super) fn data_directory() -> CommandResult<PathBuf> {
@@ -84,10 +76,9 @@ pub(super) fn data_directory() -> CommandResult<PathBuf> {
 fn check_kernel() -> CommandResult {
     match heart::machine::kernel::too_old() {
         Some(reason) if configured()?.isolation.is_none() => {
-            let reason = format!(
-                "{reason}. Applications would run as root, and could read the keys of the cluster"
-            );
-            Err(CommandError::failed("isolate applications", reason).next("use a newer system, or accept this with `isolation: none` in /etc/paasmaker/paasmaker.yml"))
+            let reason = format!("{reason}. Applications would run as root, and could read the keys of the cluster");
+            Err(CommandError::failed("isolate applications", reason)
+                .next("use a newer system, or accept this with `isolation: none` in /etc/paasmaker/paasmaker.yml"))
         }
         _ => Ok(()),
     }

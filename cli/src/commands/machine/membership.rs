@@ -42,17 +42,11 @@ pub(super) async fn restore(backup_time: Timestamp, passphrase: Option<&Secret>)
     let (overrides, settings) = prepare()?;
     let data = facts::data_directory()?;
     let directory = NodeDirectory::lock(&data).map_err(explain)?;
-    let marked = host::write_private(
-        &data.join(facts::RESTORING),
-        backup_time.0.to_string().as_bytes(),
-    );
+    let marked = host::write_private(&data.join(facts::RESTORING), backup_time.0.to_string().as_bytes());
     marked.map_err(|error| CommandError::file("begin the restore", &error))?;
     Box::pin(agent::restore(
         &directory,
-        agent::BackupInput {
-            backup: &mut io::stdin().lock(),
-            passphrase,
-        },
+        agent::BackupInput { backup: &mut io::stdin().lock(), passphrase },
         settings,
         overrides,
     ))
@@ -69,40 +63,29 @@ pub(super) fn end_restore() -> CommandResult {
 pub(super) async fn join(token: &Secret) -> CommandResult {
     let (overrides, settings) = prepare()?;
     let data = facts::data_directory()?;
-    let (directory, saved) = (
-        NodeDirectory::lock(&data).map_err(explain)?,
-        data.join(JOIN_TOKEN),
-    );
+    let (directory, saved) = (NodeDirectory::lock(&data).map_err(explain)?, data.join(JOIN_TOKEN));
     let failed = |error| CommandError::file("keep the join token", &error);
     let has_joined = match fs::read_to_string(&saved) {
-        Ok(earlier) => agent::join(&directory, &earlier, &settings, &overrides)
-            .await
-            .is_ok(),
+        Ok(earlier) => agent::join(&directory, &earlier, &settings, &overrides).await.is_ok(),
         Err(_) => false,
     };
     if !has_joined {
         host::write_private(&saved, token.reveal().as_bytes()).map_err(failed)?;
-        agent::join(&directory, token.reveal(), &settings, &overrides)
-            .await
-            .map_err(explain)?;
+        agent::join(&directory, token.reveal(), &settings, &overrides).await.map_err(explain)?;
     }
     host::remove_if_present(&saved).map_err(failed)
 }
 
 /// Checks that the machine is free. Returns the settings that are chosen for it, and all of its settings.
 fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
-    let refuse =
-        |reason: String| CommandError::new(code::IN_USE, "make the machine a node", reason);
+    let refuse = |reason: String| CommandError::new(code::IN_USE, "make the machine a node", reason);
     if let Some(node) = facts::node()? {
         return Err(refuse(format!("it already is node {}", node.id)));
     }
     let configured = facts::configured()?;
-    let api = NodePlan::new(configured.clone(), &[])
-        .map_err(explain)?
-        .listen;
+    let api = NodePlan::new(configured.clone(), &[]).map_err(explain)?.listen;
     if let Err(error) = host::port::listen_on(api) {
-        let next =
-            "stop the program that uses it, or set `advertise` in /etc/paasmaker/paasmaker.yml";
+        let next = "stop the program that uses it, or set `advertise` in /etc/paasmaker/paasmaker.yml";
         return Err(refuse(format!("could not listen on {api}: {error}")).next(next));
     }
     // An agent without a cluster is restarted again and again, and locks the data directory each time.
@@ -114,9 +97,7 @@ fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
     };
     let mut overrides = NodeSettings {
         router_port: configured.router_port.or_else(|| pick_port(HTTP_PORTS)),
-        router_https_port: configured
-            .router_https_port
-            .or_else(|| pick_port(HTTPS_PORTS)),
+        router_https_port: configured.router_https_port.or_else(|| pick_port(HTTPS_PORTS)),
         ssh_port: configured.ssh_port.or_else(|| pick_port(SSH_PORTS)),
         ..NodeSettings::default()
     };
@@ -131,11 +112,7 @@ fn prepare() -> CommandResult<(NodeSettings, NodeSettings)> {
 }
 
 /// Creates an administrator's token with the node's certificate.
-pub(super) async fn create_token(
-    name: String,
-    ttl: Option<Span>,
-    global: &GlobalArguments,
-) -> CommandResult<Secret> {
+pub(super) async fn create_token(name: String, ttl: Option<Span>, global: &GlobalArguments) -> CommandResult<Secret> {
     let connection = crate::commands::agent::connect(&facts::data_directory()?, global)?;
     let token = format!("{PREFIX}{}", random_text().map_err(explain)?);
     let request = CreateToken {

@@ -16,20 +16,14 @@ use tokio::time::Instant;
 pub(super) const UNIT: &str = "/etc/systemd/system/paasmaker.service";
 pub(super) const PACKAGE_UNIT: &str = "/usr/lib/systemd/system/paasmaker.service";
 /// The first line of a unit that may be replaced.
-const UNIT_MARKER: &str = "# Installed by `pm up`, and replaced at each upgrade. To change it, use `systemctl edit paasmaker`.\n";
+const UNIT_MARKER: &str =
+    "# Installed by `pm up`, and replaced at each upgrade. To change it, use `systemctl edit paasmaker`.\n";
 const NEEDRESTART: &str = "/etc/needrestart/conf.d/paasmaker.conf";
 const NEEDRESTART_RULE: &[u8] = include_bytes!("../../../../packaging/needrestart.conf");
 const CONFIGURATION: &str = "/etc/paasmaker/paasmaker.yml";
 const ENVIRONMENT: &str = "/etc/paasmaker/environment";
 /// The settings on which the steps depend, as variables without `PM_`.
-const SETTINGS: [&str; 6] = [
-    "DATA_DIR",
-    "CONFIG",
-    "ADVERTISE",
-    "LISTEN",
-    "ROUTER_PORT",
-    "ROUTER_HTTPS_PORT",
-];
+const SETTINGS: [&str; 6] = ["DATA_DIR", "CONFIG", "ADVERTISE", "LISTEN", "ROUTER_PORT", "ROUTER_HTTPS_PORT"];
 /// The longest wait for an agent to start. It takes a second, and more with thousands of instances to take over.
 const START_TIMEOUT: Duration = Duration::from_secs(45);
 /// The time between two looks meanwhile.
@@ -59,27 +53,18 @@ pub(super) fn check_settings() -> CommandResult {
 
 /// The key of the first setting that appears in the text as a flag or a variable.
 fn hidden_setting(text: &str) -> Option<String> {
-    let lines = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with(['#', ';']));
-    let words: Vec<&str> = lines
-        .flat_map(|line| line.split([' ', '\t', '=', '"']))
-        .collect();
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', ';']));
+    let words: Vec<&str> = lines.flat_map(|line| line.split([' ', '\t', '=', '"'])).collect();
     SETTINGS.iter().find_map(|name| {
         let key = name.to_ascii_lowercase();
         let forms = [format!("PM_{name}"), format!("--{}", key.replace('_', "-"))];
-        forms
-            .iter()
-            .any(|form| words.contains(&form.as_str()))
-            .then_some(key)
+        forms.iter().any(|form| words.contains(&form.as_str())).then_some(key)
     })
 }
 
 pub(super) fn installed() -> InstalledProgram {
     let running = running_program();
-    let printed = running
-        .iter()
-        .find_map(|program| Command::new(program).arg("--version").output().ok());
+    let printed = running.iter().find_map(|program| Command::new(program).arg("--version").output().ok());
     let printed = printed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
     InstalledProgram {
         has_unit: has_unit(),
@@ -97,28 +82,21 @@ fn running_program() -> Option<PathBuf> {
 fn is_this_program(path: &Path) -> bool {
     let current_exe = Path::new("/proc/self/exe");
     is_same_file(path, current_exe)
-        || fs::read(path)
-            .is_ok_and(|bytes| fs::read(current_exe).is_ok_and(|current_exe| current_exe == bytes))
+        || fs::read(path).is_ok_and(|bytes| fs::read(current_exe).is_ok_and(|current_exe| current_exe == bytes))
 }
 
 /// The program that the unit names, so that a package or a manual installation is upgraded in its place.
 fn program_path() -> PathBuf {
     let command = systemctl(&["show", "--value", "--property=ExecStart"]).unwrap_or_default();
-    let path = command
-        .split_whitespace()
-        .find_map(|word| word.strip_prefix("path="));
-    path.filter(|path| path.ends_with("/pm"))
-        .unwrap_or(PROGRAMS[0])
-        .into()
+    let path = command.split_whitespace().find_map(|word| word.strip_prefix("path="));
+    path.filter(|path| path.ends_with("/pm")).unwrap_or(PROGRAMS[0]).into()
 }
 
 /// Installs what is missing. The program of a node is replaced only by an upgrade. Returns the path of this program.
 pub(super) fn install(is_node: bool) -> CommandResult<PathBuf> {
     let failed = |error| CommandError::file("install pm and its service", &error);
     let (current_exe, target) = (std::env::current_exe().map_err(failed)?, program_path());
-    if !Path::new(CONFIGURATION).exists()
-        && !Path::new(CONFIGURATION).with_extension("yaml").exists()
-    {
+    if !Path::new(CONFIGURATION).exists() && !Path::new(CONFIGURATION).with_extension("yaml").exists() {
         let sample = include_bytes!("../../../../packaging/paasmaker.yml");
         host::write_private(Path::new(CONFIGURATION), sample).map_err(failed)?;
     }
@@ -170,18 +148,13 @@ pub(super) fn remove_unit() -> CommandResult {
             .map_err(|error| CommandError::file(format!("remove {NEEDRESTART}"), &error))?;
     }
     if has_own_unit() {
-        fs::remove_file(UNIT)
-            .map_err(|error| CommandError::file(format!("remove {UNIT}"), &error))?;
+        fs::remove_file(UNIT).map_err(|error| CommandError::file(format!("remove {UNIT}"), &error))?;
     }
     run(Command::new("systemctl").arg("daemon-reload")).map(drop)
 }
 
 fn write_unit() -> CommandResult {
-    let text = [
-        UNIT_MARKER,
-        include_str!("../../../../packaging/paasmaker.service"),
-    ]
-    .concat();
+    let text = [UNIT_MARKER, include_str!("../../../../packaging/paasmaker.service")].concat();
     replace(Path::new(UNIT), text.as_bytes(), 0o644)
         .map_err(|error| CommandError::file(format!("write {UNIT}"), &error))?;
     run(Command::new("systemctl").arg("daemon-reload")).map(drop)
@@ -203,9 +176,7 @@ fn replace(target: &Path, mut content: impl io::Read, mode: u32) -> io::Result<(
     fs::create_dir_all(directory)?;
     let mut partial = tempfile::NamedTempFile::new_in(directory)?;
     io::copy(&mut content, partial.as_file_mut())?;
-    partial
-        .as_file()
-        .set_permissions(Permissions::from_mode(mode))?;
+    partial.as_file().set_permissions(Permissions::from_mode(mode))?;
     partial.as_file().sync_all()?;
     partial.persist(target)?;
     host::sync_directory(directory)
@@ -231,23 +202,17 @@ pub(super) async fn upgrade(data: &Path, ports: &[u16]) -> CommandResult {
     }
     let listeners = main_process().map(|agent| handover::hold(data, agent, ports));
     let _listeners = match listeners.transpose() {
-        Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied
-            ) =>
-        {
+        Err(error) if matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::PermissionDenied) => {
             write_stderr(&format!(
                 "notice: the router refuses connections during its restart, because the system cannot pass its ports on: {error}"
             ));
             None
         }
-        listeners => listeners.map_err(|error| {
-            CommandError::file("keep the router's ports open during the restart", &error)
-        })?,
+        listeners => {
+            listeners.map_err(|error| CommandError::file("keep the router's ports open during the restart", &error))?
+        }
     };
-    let replaced = std::env::current_exe()
-        .and_then(|current_exe| replace_program(&current_exe, &program_path()));
+    let replaced = std::env::current_exe().and_then(|current_exe| replace_program(&current_exe, &program_path()));
     replaced.map_err(|error| CommandError::file("install the new pm", &error))?;
     if has_own_unit() {
         write_unit()?;
@@ -268,12 +233,8 @@ async fn wait_for_agent(data: &Path) -> CommandResult {
         }
         host::delay(POLL_INTERVAL).await;
     }
-    let journal =
-        run(Command::new("journalctl").args(["--unit=paasmaker", "--lines=12", "--output=cat"]));
-    let reason = format!(
-        "it ended, or took too long:\n{}",
-        journal.unwrap_or_else(|error| error.reason.clone())
-    );
+    let journal = run(Command::new("journalctl").args(["--unit=paasmaker", "--lines=12", "--output=cat"]));
+    let reason = format!("it ended, or took too long:\n{}", journal.unwrap_or_else(|error| error.reason.clone()));
     Err(CommandError::failed("start the agent", reason))
 }
 
@@ -284,9 +245,7 @@ fn main_process() -> Option<u32> {
 
 /// Runs `systemctl` for the service.
 pub(super) fn systemctl(arguments: &[&str]) -> CommandResult<String> {
-    run(Command::new("systemctl")
-        .args(arguments)
-        .arg("paasmaker.service"))
+    run(Command::new("systemctl").args(arguments).arg("paasmaker.service"))
 }
 
 /// Runs a program of the system, and returns its output.
@@ -295,10 +254,7 @@ pub(super) fn run(command: &mut Command) -> CommandResult<String> {
     let output = command.stdin(Stdio::null()).output();
     let output = output.map_err(|error| CommandError::file(&action, &error))?;
     if !output.status.success() {
-        return Err(CommandError::failed(
-            action,
-            String::from_utf8_lossy(&output.stderr),
-        ));
+        return Err(CommandError::failed(action, String::from_utf8_lossy(&output.stderr)));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -327,10 +283,7 @@ mod tests {
     #[test]
     fn settings_are_found_as_flags_and_variables_but_not_in_comments() {
         for (text, key) in [
-            (
-                "argv[]=/usr/bin/pm agent --data-dir=/srv ;",
-                Some("data_dir"),
-            ),
+            ("argv[]=/usr/bin/pm agent --data-dir=/srv ;", Some("data_dir")),
             ("Environment=A=1 PM_ROUTER_PORT=80", Some("router_port")),
             ("# PM_DATA_DIR=/srv\nPM_JOIN=token", None),
         ] {

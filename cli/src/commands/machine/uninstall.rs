@@ -44,32 +44,20 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
         service::systemctl(&["disable", "--now"])?;
     }
     // An agent that was started by hand has the lock.
-    let _lock = data
-        .exists()
-        .then(|| NodeDirectory::lock(&data))
-        .transpose()
-        .map_err(explain)?;
+    let _lock = data.exists().then(|| NodeDirectory::lock(&data)).transpose().map_err(explain)?;
     let heart = data.join("heart");
-    applications::stop(&applications::running(&heart))
-        .await
-        .map_err(explain)?;
+    applications::stop(&applications::running(&heart)).await.map_err(explain)?;
     heart::mesh::stop(&heart).map_err(failed)?;
     let mut left = restore_kernel(changes.as_ref(), &heart).map_err(failed)?;
     heart::remove_firewall_rules().map_err(failed)?;
     remove_control_groups();
-    let is_ours = |path: &str| {
-        changes
-            .as_ref()
-            .is_some_and(|changes| changes.absent.contains(Path::new(path)))
-    };
+    let is_ours = |path: &str| changes.as_ref().is_some_and(|changes| changes.absent.contains(Path::new(path)));
     remove_if_present(Path::new(POSTGRES_SETTING)).map_err(failed)?;
     if fs::read_link(REDIS_MASK).is_ok_and(|target| target == Path::new("/dev/null")) {
         if is_ours(REDIS_MASK) {
             fs::remove_file(REDIS_MASK).map_err(failed)?;
         } else if changes.is_none() {
-            left.push(
-                "the mask of Debian's Redis: `systemctl unmask redis-server` removes it".to_owned(),
-            );
+            left.push("the mask of Debian's Redis: `systemctl unmask redis-server` removes it".to_owned());
         }
     }
     if choice == DataChoice::Delete {
@@ -80,20 +68,14 @@ pub(super) async fn run(choice: DataChoice) -> CommandResult<Vec<String>> {
         remove_if_present(Path::new(PROGRAM)).map_err(failed)?;
     }
     if choice == DataChoice::Delete {
-        remove_if_present(Path::new(if is_ours(SETTINGS) { SETTINGS } else { RECORD }))
-            .map_err(failed)?;
+        remove_if_present(Path::new(if is_ours(SETTINGS) { SETTINGS } else { RECORD })).map_err(failed)?;
     }
     remove_if_present(Path::new(LIBRARY)).map_err(failed)?;
     left.extend(remaining_files(&data, choice));
     left.extend(match changes {
         Some(Changes { packages, .. }) if packages.is_empty() => None,
-        Some(Changes { packages, .. }) => Some(format!(
-            "the packages {}",
-            Vec::from_iter(packages).join(" ")
-        )),
-        None => {
-            Some("the packages that `pm up` has installed, of which it had no record".to_owned())
-        }
+        Some(Changes { packages, .. }) => Some(format!("the packages {}", Vec::from_iter(packages).join(" "))),
+        None => Some("the packages that `pm up` has installed, of which it had no record".to_owned()),
     });
     Ok(left)
 }
@@ -107,10 +89,7 @@ fn restore_kernel(changes: Option<&Changes>, heart: &Path) -> io::Result<Vec<Str
         .flatten()
         .any(|device| device.path().join("bridge").exists());
     let mut left = Vec::new();
-    for ((switch, folder), is_ours) in FORWARDING
-        .into_iter()
-        .zip(heart::has_enabled_forwarding(heart))
-    {
+    for ((switch, folder), is_ours) in FORWARDING.into_iter().zip(heart::has_enabled_forwarding(heart)) {
         let reason = match changes {
             _ if !is_on(switch) => continue,
             Some(_) if !is_ours => continue,
@@ -118,17 +97,15 @@ fn restore_kernel(changes: Option<&Changes>, heart: &Path) -> io::Result<Vec<Str
             None => "an older `pm up` has not recorded its value",
             Some(changes) => {
                 fs::write(switch, "0")?;
-                let others = changes
-                    .kernel
-                    .iter()
-                    .filter(|(path, _)| path.starts_with(folder) && *path != Path::new(switch));
-                others
-                    .filter(|(path, _)| path.exists())
-                    .try_for_each(|(path, value)| fs::write(path, value))?;
+                let others =
+                    changes.kernel.iter().filter(|(path, _)| path.starts_with(folder) && *path != Path::new(switch));
+                others.filter(|(path, _)| path.exists()).try_for_each(|(path, value)| fs::write(path, value))?;
                 continue;
             }
         };
-        left.push(format!("forwarding, because {reason}. The machine now routes packets for others: `echo 0 >{switch}` ends that"));
+        left.push(format!(
+            "forwarding, because {reason}. The machine now routes packets for others: `echo 0 >{switch}` ends that"
+        ));
     }
     Ok(left)
 }
@@ -136,23 +113,13 @@ fn restore_kernel(changes: Option<&Changes>, heart: &Path) -> io::Result<Vec<Str
 /// Removes the empty control groups. One that stays does no harm, and is gone after the next boot.
 fn remove_control_groups() {
     fn remove(group: &Path) {
-        let entries = fs::read_dir(group)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path());
-        entries
-            .filter(|path| path.is_dir())
-            .for_each(|child| remove(&child));
+        let entries = fs::read_dir(group).into_iter().flatten().flatten().map(|entry| entry.path());
+        entries.filter(|path| path.is_dir()).for_each(|child| remove(&child));
         fs::remove_dir(group).ok();
     }
     let root = PathBuf::from("/sys/fs/cgroup");
-    let hierarchies: Vec<PathBuf> = fs::read_dir(&root)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-        .collect();
+    let hierarchies: Vec<PathBuf> =
+        fs::read_dir(&root).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     for hierarchy in hierarchies.into_iter().chain([root]) {
         remove(&hierarchy.join("paasmaker"));
         remove(&hierarchy.join("paasmaker-background"));
@@ -162,10 +129,7 @@ fn remove_control_groups() {
 /// Deletes the node's data, and its identity last, so that a repeated run still knows the cluster.
 fn delete_data(data: &Path) -> io::Result<()> {
     let mounts = fs::read_to_string("/proc/self/mounts")?;
-    let mut points = mounts
-        .lines()
-        .filter_map(|line| line.split(' ').nth(1))
-        .map(Path::new);
+    let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(Path::new);
     let real = data.canonicalize().unwrap_or_else(|_| data.to_owned());
     if let Some(point) = points.find(|point| point.starts_with(&real) && *point != real) {
         return Err(io::Error::other(format!(
@@ -198,14 +162,8 @@ fn remaining_files(data: &Path, choice: DataChoice) -> Vec<String> {
     for (path, text) in [
         (SETTINGS, "with the settings"),
         (PROGRAM, "which `pm up` has not installed"),
-        (
-            service::UNIT,
-            "which `pm up` has not written; it is disabled",
-        ),
-        (
-            service::PACKAGE_UNIT,
-            "which is disabled: `apt remove paasmaker` removes it",
-        ),
+        (service::UNIT, "which `pm up` has not written; it is disabled"),
+        (service::PACKAGE_UNIT, "which is disabled: `apt remove paasmaker` removes it"),
     ] {
         left.extend(Path::new(path).exists().then(|| format!("{path}, {text}")));
     }

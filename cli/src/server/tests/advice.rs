@@ -14,11 +14,9 @@ static ADVICE: LazyLock<Regex> =
 /// The point at which an explanation or the shell's own syntax begins.
 static END: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"  |;| [#<>|]( |$)| &&|, or").unwrap());
 /// A value that the program fills in, such as `{name}`, or one that the user does, such as `APP`.
-static PLACEHOLDER: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"\$?\{[\w:.]*\}|^(?:[A-Z]+|…)$").unwrap());
+static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$?\{[\w:.]*\}|^(?:[A-Z]+|…)$").unwrap());
 /// A placeholder for flags, or for nothing: it has such a name, or it is appended to a word.
-static OPTIONAL_FLAGS: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"\{(?:flag|option)\}|(\}|\w\w)\{\w*\}").unwrap());
+static OPTIONAL_FLAGS: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\{(?:flag|option)\}|(\}|\w\w)\{\w*\}").unwrap());
 
 /// The values that are tried for a placeholder, until one fits.
 const SAMPLES: [&str; 11] = [
@@ -55,10 +53,7 @@ const FRAGMENTS: [&str; 1] = ["run {typed}"];
 fn commands_in(text: &str) -> Vec<&str> {
     ADVICE
         .captures_iter(text)
-        .filter_map(|found| {
-            END.split(found.get(1).or_else(|| found.get(2))?.as_str())
-                .next()
-        })
+        .filter_map(|found| END.split(found.get(1).or_else(|| found.get(2))?.as_str()).next())
         .filter(|command| !command.is_empty() && !command.starts_with('{'))
         .filter(|command| !NOT_ADVICE.iter().any(|start| command.starts_with(start)))
         .filter(|command| !FRAGMENTS.contains(command))
@@ -71,9 +66,7 @@ fn commands_in(text: &str) -> Vec<&str> {
 /// will paste the command, so it must be complete.
 fn check(pm: &mut Command, command: &str) -> Result<(), String> {
     // The words of a one-off command are not ours.
-    let own = command
-        .split_once(" -- ")
-        .map_or_else(|| command.to_owned(), |(own, _)| format!("{own} -- true"));
+    let own = command.split_once(" -- ").map_or_else(|| command.to_owned(), |(own, _)| format!("{own} -- true"));
     let without_flags = OPTIONAL_FLAGS.replace_all(&own, "$1");
     let words = common::launch::words(&without_flags).map_err(|error| error.to_string())?;
 
@@ -81,10 +74,7 @@ fn check(pm: &mut Command, command: &str) -> Result<(), String> {
     for word in &words {
         let mut filled = fitting_word(pm, &line, word);
         // In a project's directory, the application can be left out.
-        if filled
-            .as_ref()
-            .is_err_and(|reason| reason.contains("for '<APPLICATION>'"))
-        {
+        if filled.as_ref().is_err_and(|reason| reason.contains("for '<APPLICATION>'")) {
             line.push("shop".to_owned());
             filled = fitting_word(pm, &line, word);
         }
@@ -103,9 +93,7 @@ fn fitting_word(pm: &mut Command, line: &[String], word: &str) -> Result<String,
     for sample in SAMPLES {
         let filled = PLACEHOLDER.replace_all(word, sample).into_owned();
         match pm.try_get_matches_from_mut(line.iter().chain([&filled])) {
-            Err(error) if error.use_stderr() && !is_incomplete(&error) => {
-                first_error.get_or_insert(error)
-            }
+            Err(error) if error.use_stderr() && !is_incomplete(&error) => first_error.get_or_insert(error),
             Ok(_) | Err(_) => return Ok(filled),
         };
     }
@@ -113,8 +101,7 @@ fn fitting_word(pm: &mut Command, line: &[String], word: &str) -> Result<String,
 }
 
 fn is_incomplete(error: &clap::Error) -> bool {
-    let lacks_value =
-        error.get(ContextKind::InvalidValue) == Some(&ContextValue::String(String::new()));
+    let lacks_value = error.get(ContextKind::InvalidValue) == Some(&ContextValue::String(String::new()));
     lacks_value
         || matches!(
             error.kind(),
@@ -125,12 +112,7 @@ fn is_incomplete(error: &clap::Error) -> bool {
 }
 
 fn summary(error: &clap::Error) -> String {
-    error
-        .to_string()
-        .split("\n\n")
-        .next()
-        .unwrap()
-        .replace('\n', " ")
+    error.to_string().split("\n\n").next().unwrap().replace('\n', " ")
 }
 
 #[test]
@@ -160,15 +142,9 @@ fn mistakes_in_advice_are_found() {
     let mut pm = definition();
 
     for (message, expected) in [
-        (
-            "Run `pm service restore {typed} {name} --bakup {number}`.",
-            "'--bakup'",
-        ),
+        ("Run `pm service restore {typed} {name} --bakup {number}`.", "'--bakup'"),
         ("`pm cluster stauts` lists them", "'stauts'"),
-        (
-            "to continue: pm job follow {application} {job}",
-            "unexpected argument",
-        ),
+        ("to continue: pm job follow {application} {job}", "unexpected argument"),
         ("pm node drain {node} --yes=please", "'please'"),
         ("see `pm release promote {typed}`", "required arguments"),
     ] {

@@ -8,21 +8,12 @@ use clap::Command;
 use regex::Regex;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const PRODUCT_FOLDERS: [&str; 7] = [
-    "cli",
-    "common",
-    "heart",
-    "manifests",
-    "pacemaker",
-    "packaging",
-    "router",
-];
+const PRODUCT_FOLDERS: [&str; 7] = ["cli", "common", "heart", "manifests", "pacemaker", "packaging", "router"];
 const TEST_NAMES: [&str; 3] = ["examples", "tests", "tests.rs"];
 
 /// The tokens of Rust that can contain a quotation mark. A group has the content of a string.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r##"(?s)//[^\n]*|'(?:\\.|[^\\'])'|\br#"(.*?)"#|\br"([^"]*)"|"((?:\\.|[^"\\])*)""##)
-        .unwrap()
+    Regex::new(r##"(?s)//[^\n]*|'(?:\\.|[^\\'])'|\br#"(.*?)"#|\br"([^"]*)"|"((?:\\.|[^"\\])*)""##).unwrap()
 });
 static LINE_CONTINUATION: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\\\n\s*").unwrap());
 
@@ -36,10 +27,7 @@ pub(super) struct Message {
 /// The messages in the product's files that mention `pm`.
 pub(super) fn in_sources() -> Vec<Message> {
     let mut messages = Vec::new();
-    for path in PRODUCT_FOLDERS
-        .iter()
-        .flat_map(|folder| files_below(&Path::new(ROOT).join(folder)))
-    {
+    for path in PRODUCT_FOLDERS.iter().flat_map(|folder| files_below(&Path::new(ROOT).join(folder))) {
         let texts_of = match path.extension().and_then(|extension| extension.to_str()) {
             Some("rs") => strings_in_rust,
             Some("js" | "py" | "sh" | "yml") => |text: &str| vec![as_one_line(text)],
@@ -51,10 +39,7 @@ pub(super) fn in_sources() -> Vec<Message> {
         }
 
         let place = path.strip_prefix(ROOT).unwrap().display().to_string();
-        messages.extend(texts_of(&content).into_iter().map(|text| Message {
-            place: place.clone(),
-            text,
-        }));
+        messages.extend(texts_of(&content).into_iter().map(|text| Message { place: place.clone(), text }));
     }
     messages.retain(|message| message.text.contains("pm "));
     messages
@@ -62,16 +47,11 @@ pub(super) fn in_sources() -> Vec<Message> {
 
 /// The descriptions of a verb, of its arguments, and of the verbs below it. They come from doc comments.
 pub(super) fn in_help(verb: &Command) -> Vec<Message> {
-    let of_arguments = verb
-        .get_arguments()
-        .map(|argument| argument.get_long_help().or_else(|| argument.get_help()));
+    let of_arguments = verb.get_arguments().map(|argument| argument.get_long_help().or_else(|| argument.get_help()));
     of_arguments
         .chain([verb.get_long_about().or_else(|| verb.get_about())])
         .flatten()
-        .map(|text| Message {
-            place: format!("the help of `{}`", verb.get_name()),
-            text: text.to_string(),
-        })
+        .map(|text| Message { place: format!("the help of `{}`", verb.get_name()), text: text.to_string() })
         .chain(verb.get_subcommands().flat_map(in_help))
         .collect()
 }
@@ -97,20 +77,15 @@ fn strings_in_rust(source: &str) -> Vec<String> {
     let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
     TOKEN
         .captures_iter(product)
-        .filter_map(
-            |token| match (token.get(1).or_else(|| token.get(2)), token.get(3)) {
-                (Some(raw), _) => Some(raw.as_str().to_owned()),
-                (None, escaped) => Some(unescape(escaped?.as_str())),
-            },
-        )
+        .filter_map(|token| match (token.get(1).or_else(|| token.get(2)), token.get(3)) {
+            (Some(raw), _) => Some(raw.as_str().to_owned()),
+            (None, escaped) => Some(unescape(escaped?.as_str())),
+        })
         .collect()
 }
 
 fn unescape(literal: &str) -> String {
-    LINE_CONTINUATION
-        .replace_all(literal, "")
-        .replace("\\n", "\n")
-        .replace("\\\"", "\"")
+    LINE_CONTINUATION.replace_all(literal, "").replace("\\n", "\n").replace("\\\"", "\"")
 }
 
 /// Joins the lines of a file, so that a command can span two lines of a comment or of a text in YAML.
@@ -120,7 +95,8 @@ fn as_one_line(text: &str) -> String {
 
 #[test]
 fn strings_are_found_between_comments_and_characters() {
-    let source = "// \"no\"\nlet quote = '\"'; f(\"a \\\"b\\\" \\\n    c\", r#\"d\"e\"#);\n#[cfg(test)]\nmod tests {\"no\"}";
+    let source =
+        "// \"no\"\nlet quote = '\"'; f(\"a \\\"b\\\" \\\n    c\", r#\"d\"e\"#);\n#[cfg(test)]\nmod tests {\"no\"}";
 
     assert_eq!(strings_in_rust(source), ["a \"b\" c", "d\"e"]);
 }

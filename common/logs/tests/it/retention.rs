@@ -14,12 +14,7 @@ const STORED: u64 = SEGMENT + 16;
 /// A log with one segment on each of these days.
 fn daily_log(root: &tempfile::TempDir, owner: &LogOwner, days: std::ops::Range<u64>) -> StoredLog {
     let text = "x".repeat(usize::try_from(SEGMENT).unwrap());
-    store(
-        root.path(),
-        owner,
-        SEGMENT,
-        days.map(|day| (day * DAY, text.clone())),
-    )
+    store(root.path(), owner, SEGMENT, days.map(|day| (day * DAY, text.clone())))
 }
 
 fn segments_left(log: &StoredLog) -> Vec<u64> {
@@ -52,10 +47,7 @@ fn old_segments_are_deleted_except_the_active_one() {
     let root = tempfile::tempdir().unwrap();
     let mut owners = [owner(1, 1), owner(1, 2)];
     owners[1].retention.age = Span(3 * DAY);
-    let mut logs = [
-        daily_log(&root, &owners[0], 5..9),
-        daily_log(&root, &owners[1], 1..3),
-    ];
+    let mut logs = [daily_log(&root, &owners[0], 5..9), daily_log(&root, &owners[1], 1..3)];
     logs[1].moves_to = Some(root.path().join("elsewhere"));
 
     enforce_retention(&logs, Timestamp(10 * DAY), u64::MAX).unwrap();
@@ -80,10 +72,7 @@ fn lower_limits_apply_only_after_their_release_has_run_for_a_while() {
     let root = tempfile::tempdir().unwrap();
     let mut new = owner(1, 2);
     (new.retention.bytes, new.is_settled) = (2 * STORED, false);
-    let mut logs = [
-        daily_log(&root, &owner(1, 1), 1..5),
-        daily_log(&root, &new, 5..6),
-    ];
+    let mut logs = [daily_log(&root, &owner(1, 1), 1..5), daily_log(&root, &new, 5..6)];
     logs[1].moves_to = Some(root.path().join("elsewhere"));
 
     logs[1].settle(Timestamp(0)).unwrap();
@@ -93,10 +82,5 @@ fn lower_limits_apply_only_after_their_release_has_run_for_a_while() {
     logs[1].settle(Timestamp(u64::MAX)).unwrap();
     enforce_retention(&logs, Timestamp(7 * DAY), u64::MAX).unwrap();
     assert_eq!(segments_left(&logs[0]), [3]);
-    assert!(
-        StoredLog::at(logs[1].directory.clone())
-            .unwrap()
-            .owner
-            .is_settled
-    );
+    assert!(StoredLog::at(logs[1].directory.clone()).unwrap().owner.is_settled);
 }

@@ -13,25 +13,15 @@ fn run_search(logs: &[StoredLog], search: &LogSearch) -> Vec<LogLine> {
 }
 
 fn texts(logs: &[StoredLog], search: &LogSearch) -> Vec<String> {
-    run_search(logs, search)
-        .into_iter()
-        .map(|line| line.line)
-        .collect()
+    run_search(logs, search).into_iter().map(|line| line.line).collect()
 }
 
 /// The lines of an instance, over several blocks. Instances overlap in time, and three lines share each time.
 fn lines_of(instance: u64) -> impl Iterator<Item = (u64, String)> {
     (0..4000).map(move |number: u64| {
-        let word = if number.is_multiple_of(97) {
-            "Error"
-        } else {
-            "fine"
-        };
+        let word = if number.is_multiple_of(97) { "Error" } else { "fine" };
         let filler = "x".repeat(usize::try_from(number % 150).unwrap());
-        (
-            instance * 10_000 + number / 3 * 20,
-            format!("{instance} {number} {word} {filler}"),
-        )
+        (instance * 10_000 + number / 3 * 20, format!("{instance} {number} {word} {filler}"))
     })
 }
 
@@ -43,18 +33,8 @@ fn every_search_matches_a_naive_scan() {
     let mut all: Vec<_> = (1..=3).flat_map(lines_of).collect();
     all.sort_by_key(|(time, _)| *time);
 
-    for (since, until) in [
-        (0, 99_000),
-        (20_000, 35_001),
-        (36_661, 99_000),
-        (70_000, 99_000),
-    ] {
-        for (grep, tail) in [
-            ("", None),
-            ("error", None),
-            ("", Some(2500)),
-            ("ERROR", Some(7)),
-        ] {
+    for (since, until) in [(0, 99_000), (20_000, 35_001), (36_661, 99_000), (70_000, 99_000)] {
+        for (grep, tail) in [("", None), ("error", None), ("", Some(2500)), ("ERROR", Some(7))] {
             let search = LogSearch {
                 since: Some(Timestamp(since)),
                 until: Some(Timestamp(until)),
@@ -62,9 +42,9 @@ fn every_search_matches_a_naive_scan() {
                 tail,
                 ..LogSearch::default()
             };
-            let expected = all.iter().filter(|(time, text)| {
-                (since..until).contains(time) && (grep.is_empty() || text.contains("Error"))
-            });
+            let expected = all
+                .iter()
+                .filter(|(time, text)| (since..until).contains(time) && (grep.is_empty() || text.contains("Error")));
             let expected: Vec<_> = expected.map(|(_, text)| text.clone()).collect();
             let skipped = tail.map_or(0, |tail| expected.len().saturating_sub(tail as usize));
             assert!(texts(&logs, &search) == expected[skipped..], "{search:?}");
@@ -92,21 +72,10 @@ fn line_is_timestamped_by_its_first_byte() {
 #[test]
 fn unterminated_line_is_split_without_losing_text() {
     let root = tempfile::tempdir().unwrap();
-    let log = [store(
-        root.path(),
-        &owner(1, 1),
-        300_000,
-        [(100, "x".repeat(1_000_000))],
-    )];
+    let log = [store(root.path(), &owner(1, 1), 300_000, [(100, "x".repeat(1_000_000))])];
 
     for tail in [None, Some(100)] {
-        let parts = texts(
-            &log,
-            &LogSearch {
-                tail,
-                ..LogSearch::default()
-            },
-        );
+        let parts = texts(&log, &LogSearch { tail, ..LogSearch::default() });
         assert_eq!(parts.concat().len(), 1_000_000);
     }
 }
@@ -172,32 +141,12 @@ fn a_gap_loses_only_its_own_lines() {
     let root = tempfile::tempdir().unwrap();
     let written = (1..=6).map(|number| (number * 100, format!("line {number}\n")));
     let log = [store(root.path(), &owner(1, 1), 12, written)];
-    logs::segments(&log[0].directory).unwrap()[1]
-        .remove()
-        .unwrap();
+    logs::segments(&log[0].directory).unwrap()[1].remove().unwrap();
 
     for tail in [None, Some(100)] {
-        let lines = run_search(
-            &log,
-            &LogSearch {
-                tail,
-                ..LogSearch::default()
-            },
-        );
-        let lines: Vec<_> = lines
-            .iter()
-            .map(|line| (line.time.0, line.line.as_str()))
-            .collect();
-        assert_eq!(
-            lines,
-            [
-                (100, "line 1"),
-                (200, "line "),
-                (400, "e 4"),
-                (500, "line 5"),
-                (600, "line 6")
-            ]
-        );
+        let lines = run_search(&log, &LogSearch { tail, ..LogSearch::default() });
+        let lines: Vec<_> = lines.iter().map(|line| (line.time.0, line.line.as_str())).collect();
+        assert_eq!(lines, [(100, "line 1"), (200, "line "), (400, "e 4"), (500, "line 5"), (600, "line 6")]);
     }
     let before_gap = logs::read_lines(&log[0].directory, 0, 100).unwrap();
     assert_eq!(before_gap.next_offset, 12);
@@ -208,10 +157,7 @@ fn a_clock_that_was_ahead_hides_no_later_lines() {
     let root = tempfile::tempdir().unwrap();
     let written = [100, 9000, 9100, 9200, 300, 400].map(|time| (time, format!("{time:04}\n")));
     let log = [store(root.path(), &owner(1, 1), 10, written)];
-    let search = LogSearch {
-        until: Some(Timestamp(350)),
-        ..LogSearch::default()
-    };
+    let search = LogSearch { until: Some(Timestamp(350)), ..LogSearch::default() };
 
     assert_eq!(texts(&log, &search), ["0100", "0300"]);
 }

@@ -38,10 +38,7 @@ pub(crate) fn store(
         while !rest.is_empty() {
             if offset % segment_bytes == 0 {
                 let segment = Segment::at(&directory, offset);
-                let file = OpenOptions::new()
-                    .create(true)
-                    .append(true)
-                    .open(&segment.path);
+                let file = OpenOptions::new().create(true).append(true).open(&segment.path);
                 open = Some((file.unwrap(), TimeWriter::open(&segment).unwrap()));
             }
             let (file, times) = open.as_mut().unwrap();

@@ -50,10 +50,7 @@ struct Frames {
 
 impl Link {
     pub(super) fn new(tls: Box<TlsStream<TcpStream>>) -> Self {
-        Self {
-            wire: Some(Wire { tls, frames: None }),
-            return_address: None,
-        }
+        Self { wire: Some(Wire { tls, frames: None }), return_address: None }
     }
 
     /// Sends and expects frames from now on.
@@ -95,10 +92,7 @@ impl Link {
 impl Drop for Link {
     fn drop(&mut self) {
         if let (Some(wire), Some(address)) = (self.wire.take(), self.return_address.take()) {
-            address.recycle(Self {
-                wire: Some(wire),
-                return_address: None,
-            });
+            address.recycle(Self { wire: Some(wire), return_address: None });
         }
     }
 }
@@ -110,11 +104,7 @@ impl Frames {
         self.unsent.extend_from_slice(bytes);
     }
 
-    fn poll_send(
-        &mut self,
-        tls: &mut TlsStream<TcpStream>,
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_send(&mut self, tls: &mut TlsStream<TcpStream>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.unsent.is_empty() {
             match ready!(Pin::new(&mut *tls).poll_write(context, &self.unsent))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
@@ -126,11 +116,7 @@ impl Frames {
 }
 
 impl AsyncRead for Link {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Wire { tls, frames } = self.get_mut().wire();
         let mut tls = Pin::new(&mut **tls);
         let Some(frames) = frames else {
@@ -161,11 +147,7 @@ impl AsyncRead for Link {
 }
 
 impl AsyncWrite for Link {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let Wire { tls, frames } = self.get_mut().wire();
         let Some(frames) = frames else {
             return Pin::new(tls).poll_write(context, bytes);

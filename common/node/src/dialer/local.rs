@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 
 use common::id::InstanceId;
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
+    recvmsg, sendmsg,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
@@ -53,12 +53,7 @@ pub fn hand_over(client: &UnixStream, sockets: &[impl AsFd]) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); ANCILLARY_BYTES];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     ancillary.push(SendAncillaryMessage::ScmRights(&descriptors));
-    sendmsg(
-        client,
-        &[IoSlice::new(&[HAS_SPARES])],
-        &mut ancillary,
-        SendFlags::NOSIGNAL,
-    )?;
+    sendmsg(client, &[IoSlice::new(&[HAS_SPARES])], &mut ancillary, SendFlags::NOSIGNAL)?;
     Ok(())
 }
 
@@ -68,11 +63,7 @@ pub(super) async fn enter(
     instance: InstanceId,
     port: u16,
 ) -> io::Result<(TcpStream, Option<UnixStream>)> {
-    let mut forwarder = connect(
-        &heart.join(format!("instances/{instance}")),
-        FORWARDER_SOCKET,
-    )
-    .await?;
+    let mut forwarder = connect(&heart.join(format!("instances/{instance}")), FORWARDER_SOCKET).await?;
     forwarder.write_u16(port).await?;
     let (reply, mut sockets) = receive(&forwarder).await?;
     let socket = sockets.pop().ok_or(io::ErrorKind::ConnectionRefused)?;
@@ -85,12 +76,7 @@ pub(super) async fn receive(forwarder: &UnixStream) -> io::Result<(u8, Vec<Owned
     let read = || {
         let (mut reply, mut space) = ([0], [MaybeUninit::uninit(); ANCILLARY_BYTES]);
         let mut ancillary = RecvAncillaryBuffer::new(&mut space);
-        recvmsg(
-            forwarder,
-            &mut [IoSliceMut::new(&mut reply)],
-            &mut ancillary,
-            RecvFlags::CMSG_CLOEXEC,
-        )?;
+        recvmsg(forwarder, &mut [IoSliceMut::new(&mut reply)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)?;
         let sockets: Vec<OwnedFd> = match ancillary.drain().next() {
             Some(RecvAncillaryMessage::ScmRights(descriptors)) => descriptors.collect(),
             _ => Vec::new(),

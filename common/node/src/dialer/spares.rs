@@ -46,12 +46,7 @@ struct SocketSupply {
 
 impl SpareSockets {
     /// Connects to a port in an own network; 0 is that of the type.
-    pub(super) async fn connect(
-        &self,
-        heart: &Path,
-        instance: InstanceId,
-        port: u16,
-    ) -> io::Result<TcpStream> {
+    pub(super) async fn connect(&self, heart: &Path, instance: InstanceId, port: u16) -> io::Result<TcpStream> {
         // After a failure, the forwarder decides: the program may have another address or a new network.
         if port == 0
             && let Some((socket, target)) = self.take(instance).await
@@ -91,12 +86,7 @@ impl SpareSockets {
         if supplies.len() as u64 >= limit || supplies.contains_key(&instance) {
             return;
         }
-        let supply = SocketSupply {
-            forwarder,
-            target,
-            sockets: Vec::new(),
-            batch: 1,
-        };
+        let supply = SocketSupply { forwarder, target, sockets: Vec::new(), batch: 1 };
         supplies.insert(instance, Arc::new(tokio::sync::Mutex::new(supply)));
         let shared = Arc::clone(&self.0);
         tokio::spawn(async move {
@@ -142,8 +132,7 @@ mod tests {
             while batches.len() < limit
                 && let Ok(count) = client.read_u8().await
             {
-                let sockets: Vec<TcpSocket> =
-                    (0..count).map(|_| TcpSocket::new_v4().unwrap()).collect();
+                let sockets: Vec<TcpSocket> = (0..count).map(|_| TcpSocket::new_v4().unwrap()).collect();
                 local::hand_over(&client, &sockets).unwrap();
                 batches.push(count);
             }

@@ -39,11 +39,7 @@ pub async fn copy(client: &mut Stream, server: &mut Stream) -> io::Result<()> {
                 return Poll::Ready(Err(error));
             }
         }
-        if sending.is_done && receiving.is_done {
-            Poll::Ready(Ok(()))
-        } else {
-            Poll::Pending
-        }
+        if sending.is_done && receiving.is_done { Poll::Ready(Ok(())) } else { Poll::Pending }
     })
     .await
 }
@@ -59,12 +55,7 @@ impl Direction {
     }
 
     /// Copies until the end, and passes that on.
-    fn poll(
-        &mut self,
-        context: &mut Context<'_>,
-        from: &mut Stream,
-        to: &mut Stream,
-    ) -> Poll<io::Result<()>> {
+    fn poll(&mut self, context: &mut Context<'_>, from: &mut Stream, to: &mut Stream) -> Poll<io::Result<()>> {
         while !self.is_done {
             let is_waiting = self.poll_fill(context, from).is_pending();
             ready!(self.poll_drain(context, to))?;
@@ -82,8 +73,7 @@ impl Direction {
     /// Reads until the buffer is full or the stream has ended.
     fn poll_fill(&mut self, context: &mut Context<'_>, from: &mut Stream) -> Poll<()> {
         while self.end.is_none() && self.buffer.len() < FRAME_MAX_BYTES {
-            self.buffer
-                .reserve_exact(FRAME_MAX_BYTES - self.buffer.len());
+            self.buffer.reserve_exact(FRAME_MAX_BYTES - self.buffer.len());
             let read = poll_read_buf(Pin::new(&mut *from), context, &mut self.buffer);
             match ready!(read) {
                 Ok(1..) => {}

@@ -44,22 +44,14 @@ pub enum TunnelRequest {
 
 impl TunnelRequest {
     pub(super) const fn connect(to: Destination) -> Self {
-        Self::Connect {
-            to,
-            has_frames: true,
-        }
+        Self::Connect { to, has_frames: true }
     }
 
     /// Sends the request, and returns the connection that follows it; none for a refusal.
-    pub(super) async fn send(
-        self,
-        mut link: Link,
-        return_address: ReturnAddress,
-    ) -> io::Result<Option<Stream>> {
+    pub(super) async fn send(self, mut link: Link, return_address: ReturnAddress) -> io::Result<Option<Stream>> {
         let body = serde_json::to_vec(&self)?;
         let length = u16::try_from(body.len()).map_err(io::Error::other)?;
-        link.write_all(&[&length.to_be_bytes(), &body[..]].concat())
-            .await?;
+        link.write_all(&[&length.to_be_bytes(), &body[..]].concat()).await?;
         link.flush().await?;
         match link.read_u8().await? {
             REFUSED => return Ok(None),
@@ -86,9 +78,7 @@ impl TunnelRequest {
     pub async fn respond<T>(self, link: &mut Link, outcome: io::Result<T>) -> io::Result<T> {
         let reply = match self {
             _ if outcome.is_err() => REFUSED,
-            Self::Connect {
-                has_frames: true, ..
-            } => FRAMED,
+            Self::Connect { has_frames: true, .. } => FRAMED,
             Self::Connect { .. } | Self::Wake(_) => ACCEPTED,
         };
         link.write_u8(reply).await?;
@@ -115,9 +105,7 @@ pub(super) async fn open(tls: &Tls, node: NodeId, socket: TcpStream) -> io::Resu
 /// If the client has no certificate of this cluster.
 pub async fn accept(tls: &Tls, socket: TcpStream) -> io::Result<(NodeId, Link)> {
     socket.set_nodelay(true)?;
-    let stream = TlsAcceptor::from(tls.server_config())
-        .accept(socket)
-        .await?;
+    let stream = TlsAcceptor::from(tls.server_config()).accept(socket).await?;
     let client = peer_identity(stream.get_ref().1).ok_or(io::ErrorKind::PermissionDenied)?;
     Ok((client.node, Link::new(Box::new(stream.into()))))
 }

@@ -8,8 +8,8 @@ use common::digest::Digest;
 use common::secret::Secret;
 use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreTokenResponse};
 use openidconnect::{
-    AuthorizationCode, ClientId, CsrfToken, Nonce, OAuth2TokenResponse as _, PkceCodeChallenge,
-    PkceCodeVerifier, RedirectUrl, Scope,
+    AuthorizationCode, ClientId, CsrfToken, Nonce, OAuth2TokenResponse as _, PkceCodeChallenge, PkceCodeVerifier,
+    RedirectUrl, Scope,
 };
 
 use super::{Http, Metadata, ProviderError};
@@ -51,9 +51,10 @@ pub fn scopes(metadata: &Metadata) -> Vec<Scope> {
 /// # Errors
 /// If the provider does not say who logged in.
 pub fn proof(answer: &CoreTokenResponse) -> Result<LogInProof, ProviderError> {
-    let token = answer.extra_fields().id_token().ok_or_else(|| {
-        ProviderError("the provider does not say who you are: it gave no ID token".to_owned())
-    })?;
+    let token = answer
+        .extra_fields()
+        .id_token()
+        .ok_or_else(|| ProviderError("the provider does not say who you are: it gave no ID token".to_owned()))?;
     Ok(LogInProof::Provider {
         id_token: Secret::new(token.to_string()),
         access_token: Some(Secret::new(answer.access_token().secret().clone())),
@@ -74,31 +75,18 @@ impl Login {
         let client = CoreClient::from_provider_metadata(self.metadata, client, None);
         let (url, state, _) = client
             .set_redirect_uri(redirect_uri)
-            .authorize_url(
-                CoreAuthenticationFlow::AuthorizationCode,
-                CsrfToken::new_random,
-                || nonce,
-            )
+            .authorize_url(CoreAuthenticationFlow::AuthorizationCode, CsrfToken::new_random, || nonce)
             .add_scopes(scopes)
             .set_pkce_challenge(challenge)
             .url();
-        Ok(StartedLogin {
-            url: url.into(),
-            state: state.into_secret(),
-            verifier: Secret::new(verifier.into_secret()),
-        })
+        Ok(StartedLogin { url: url.into(), state: state.into_secret(), verifier: Secret::new(verifier.into_secret()) })
     }
 
     /// Redeems the code for the ID token.
     ///
     /// # Errors
     /// If the provider refuses, with its reason.
-    pub async fn finish(
-        self,
-        http: &Http,
-        code: String,
-        verifier: &Secret,
-    ) -> Result<LogInProof, ProviderError> {
+    pub async fn finish(self, http: &Http, code: String, verifier: &Secret) -> Result<LogInProof, ProviderError> {
         let redirect_uri = self.redirect()?;
         let client = ClientId::new(self.client);
         let client = CoreClient::from_provider_metadata(self.metadata, client, None);

@@ -50,12 +50,7 @@ pub struct TlsListener {
 impl TlsListener {
     /// Accepts connections with `tls`, always with its current certificate.
     pub fn new(listener: TcpListener, tls: &Tls) -> Self {
-        Self {
-            listener,
-            config: tls.server_config(),
-            handshakes: JoinSet::new(),
-            started: VecDeque::new(),
-        }
+        Self { listener, config: tls.server_config(), handshakes: JoinSet::new(), started: VecDeque::new() }
     }
 
     /// The local address.
@@ -94,9 +89,7 @@ impl TlsListener {
             oldest.abort();
         }
         let config = Arc::clone(&self.config);
-        let handshake = self
-            .handshakes
-            .spawn(run_handshake(config, stream, address));
+        let handshake = self.handshakes.spawn(run_handshake(config, stream, address));
         self.started.push_back(handshake);
     }
 }
@@ -129,9 +122,7 @@ async fn run_handshake(
 async fn delay_after(error: &io::Error) {
     let is_connection_error = matches!(
         error.kind(),
-        io::ErrorKind::ConnectionRefused
-            | io::ErrorKind::ConnectionAborted
-            | io::ErrorKind::ConnectionReset
+        io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
     );
     if !is_connection_error {
         tracing::warn!(%error, "could not accept a connection");

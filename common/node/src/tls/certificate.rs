@@ -15,11 +15,7 @@ use crate::tls::error::TlsError;
 
 const SCHEME: &str = "paasmaker://";
 /// The names of the roles in certificates.
-const ROLES: [(Role, &str); 3] = [
-    (Role::Pacemaker, "pacemaker"),
-    (Role::Heart, "heart"),
-    (Role::Router, "router"),
-];
+const ROLES: [(Role, &str); 3] = [(Role::Pacemaker, "pacemaker"), (Role::Heart, "heart"), (Role::Router, "router")];
 
 /// The identity in a certificate: `paasmaker://<cluster>/node/<number>?roles=heart,router`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,18 +35,9 @@ pub struct SubjectError;
 
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> = ROLES
-            .iter()
-            .filter(|(role, _)| self.roles.contains(role))
-            .map(|(_, name)| *name)
-            .collect();
-        write!(
-            f,
-            "{SCHEME}{}/node/{}?roles={}",
-            self.cluster,
-            self.node,
-            names.join(",")
-        )
+        let names: Vec<&str> =
+            ROLES.iter().filter(|(role, _)| self.roles.contains(role)).map(|(_, name)| *name).collect();
+        write!(f, "{SCHEME}{}/node/{}?roles={}", self.cluster, self.node, names.join(","))
     }
 }
 
@@ -71,11 +58,7 @@ impl FromStr for Subject {
             .filter_map(|found| ROLES.iter().find(|(_, name)| *name == found))
             .map(|(role, _)| *role)
             .collect();
-        Ok(Self {
-            cluster: cluster.to_owned(),
-            node: node.parse().map_err(|_| SubjectError)?,
-            roles,
-        })
+        Ok(Self { cluster: cluster.to_owned(), node: node.parse().map_err(|_| SubjectError)?, roles })
     }
 }
 
@@ -92,18 +75,11 @@ pub(crate) struct Read {
 /// Parses a node's certificate, without checking its signature.
 pub(crate) fn read(certificate: &CertificateDer<'_>) -> Result<Read, TlsError> {
     let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| TlsError::Unreadable)?;
-    let names = parsed
-        .subject_alternative_name()
-        .map_err(|_| TlsError::Unreadable)?
-        .ok_or(SubjectError)?;
-    let mut uris = names
-        .value
-        .general_names
-        .iter()
-        .filter_map(|name| match name {
-            GeneralName::URI(uri) => Some(*uri),
-            _ => None,
-        });
+    let names = parsed.subject_alternative_name().map_err(|_| TlsError::Unreadable)?.ok_or(SubjectError)?;
+    let mut uris = names.value.general_names.iter().filter_map(|name| match name {
+        GeneralName::URI(uri) => Some(*uri),
+        _ => None,
+    });
     // Two names would mean two identities.
     let (Some(uri), None) = (uris.next(), uris.next()) else {
         return Err(SubjectError.into());
@@ -125,16 +101,10 @@ pub(crate) fn pem_of(certificate: &CertificateDer<'_>) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut digits = Vec::with_capacity(certificate.len() * 4 / 3 + 4);
     for group in certificate.chunks(3) {
-        let bits = group.iter().enumerate().fold(0, |bits, (index, byte)| {
-            bits | u32::from(*byte) << (16 - 8 * index)
-        });
+        let bits = group.iter().enumerate().fold(0, |bits, (index, byte)| bits | u32::from(*byte) << (16 - 8 * index));
         for index in 0..4 {
             let digit = (bits >> (18 - 6 * index) & 63) as usize;
-            digits.push(if index > group.len() {
-                b'='
-            } else {
-                ALPHABET[digit]
-            });
+            digits.push(if index > group.len() { b'=' } else { ALPHABET[digit] });
         }
     }
     let mut text = "-----BEGIN CERTIFICATE-----\n".to_owned();
@@ -152,11 +122,8 @@ mod tests {
 
     #[test]
     fn subjects_are_written_and_read() {
-        let subject = Subject {
-            cluster: "c1".to_owned(),
-            node: NodeId(7),
-            roles: BTreeSet::from([Role::Router, Role::Heart]),
-        };
+        let subject =
+            Subject { cluster: "c1".to_owned(), node: NodeId(7), roles: BTreeSet::from([Role::Router, Role::Heart]) };
         let text = "paasmaker://c1/node/7?roles=heart,router";
 
         assert_eq!(subject.to_string(), text);

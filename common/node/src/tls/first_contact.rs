@@ -27,55 +27,31 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// If there is no answer, or another cluster answers.
 pub async fn fetch_authority(endpoint: &str, fingerprint: &Digest) -> Result<String, TlsError> {
-    let connect = |source| TlsError::Connect {
-        endpoint: endpoint.to_owned(),
-        source,
-    };
+    let connect = |source| TlsError::Connect { endpoint: endpoint.to_owned(), source };
     let (host, port) = split(endpoint).map_err(connect)?;
     let seen = Arc::new(PresentedAuthority::default());
-    let config = client_config(
-        FingerprintVerifier {
-            fingerprint: fingerprint.clone(),
-            seen: Arc::clone(&seen),
-        },
-        None,
-    );
+    let config = client_config(FingerprintVerifier { fingerprint: fingerprint.clone(), seen: Arc::clone(&seen) }, None);
     let name = ServerName::try_from(host.clone()).map_err(|error| connect(invalid(error)))?;
     let handshake = async {
         let stream = TcpStream::connect((host.as_str(), port)).await?;
-        TlsConnector::from(Arc::new(config))
-            .connect(name, stream)
-            .await
+        TlsConnector::from(Arc::new(config)).connect(name, stream).await
     };
-    let result = timeout(HANDSHAKE_TIMEOUT, handshake)
-        .await
-        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let result = timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let found = seen.take();
     match (result, found) {
         (Ok(_), SeenAuthority::Authority(certificate)) => Ok(pem_of(&certificate)),
         (Err(source), SeenAuthority::Nothing | SeenAuthority::Authority(_)) => Err(connect(source)),
         (_, SeenAuthority::Stranger) | (Ok(_), SeenAuthority::Nothing) => {
-            Err(TlsError::OtherAuthority {
-                endpoint: endpoint.to_owned(),
-                expected: fingerprint.clone(),
-            })
+            Err(TlsError::OtherAuthority { endpoint: endpoint.to_owned(), expected: fingerprint.clone() })
         }
     }
 }
 
 fn split(endpoint: &str) -> io::Result<(String, u16)> {
-    let text = if endpoint.contains("://") {
-        endpoint.to_owned()
-    } else {
-        format!("https://{endpoint}")
-    };
+    let text = if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") };
     let url = Url::parse(&text).map_err(invalid)?;
-    let host = url
-        .host_str()
-        .ok_or_else(|| invalid("it contains no host"))?;
-    let port = url
-        .port_or_known_default()
-        .ok_or_else(|| invalid("it contains no port"))?;
+    let host = url.host_str().ok_or_else(|| invalid("it contains no host"))?;
+    let port = url.port_or_known_default().ok_or_else(|| invalid("it contains no port"))?;
     // Remove the brackets of an IPv6 address.
     let host = host.trim_start_matches('[').trim_end_matches(']');
     Ok((host.to_owned(), port))
@@ -119,11 +95,8 @@ struct FingerprintVerifier {
 
 impl FingerprintVerifier {
     fn verifier(&self, chain: &[CertificateDer<'_>]) -> Option<ServerVerifier> {
-        let authority = chain
-            .iter()
-            .find(|certificate| Digest::of(certificate) == self.fingerprint)?
-            .clone()
-            .into_owned();
+        let authority =
+            chain.iter().find(|certificate| Digest::of(certificate) == self.fingerprint)?.clone().into_owned();
         let roots = Roots::new(authority.clone()).ok()?;
         self.seen.put(SeenAuthority::Authority(authority));
         Some(ServerVerifier::new(roots, None, ExpectedPeer::Pacemaker))

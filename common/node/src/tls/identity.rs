@@ -79,16 +79,9 @@ impl NodeIdentity {
     /// # Errors
     /// If a file cannot be written.
     pub fn store(&self, directory: &Path) -> Result<(), TlsError> {
-        let wrap = |source| TlsError::File {
-            path: directory.to_owned(),
-            source,
-        };
-        let write = |name, text: &str| {
-            host::write_private(&directory.join(name), text.as_bytes()).map_err(wrap)
-        };
-        let is_stored = |name, text: &str| {
-            fs::read_to_string(directory.join(name)).is_ok_and(|found| found == text)
-        };
+        let wrap = |source| TlsError::File { path: directory.to_owned(), source };
+        let write = |name, text: &str| host::write_private(&directory.join(name), text.as_bytes()).map_err(wrap);
+        let is_stored = |name, text: &str| fs::read_to_string(directory.join(name)).is_ok_and(|found| found == text);
         if !is_stored(KEY_FILE, &self.key) || !is_stored(AUTHORITY_FILE, &self.authority) {
             host::remove_file_if_present(&directory.join(CERTIFICATE_FILE)).map_err(wrap)?;
             write(KEY_FILE, &self.key)?;
@@ -98,11 +91,8 @@ impl NodeIdentity {
     }
 
     /// The certificate and key for rustls.
-    pub(crate) fn parts(
-        &self,
-    ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), TlsError> {
-        let key =
-            PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|_| TlsError::NoKey)?;
+    pub(crate) fn parts(&self) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), TlsError> {
+        let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|_| TlsError::NoKey)?;
         Ok((read_certificate(&self.certificate)?, key))
     }
 }

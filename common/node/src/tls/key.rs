@@ -16,9 +16,7 @@ impl NodeKey {
     /// # Errors
     /// If the operating system provides no random numbers.
     pub fn generate() -> Result<Self, TlsError> {
-        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
-            .map(Self)
-            .map_err(TlsError::Key)
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map(Self).map_err(TlsError::Key)
     }
 
     /// Parses a key.
@@ -41,9 +39,6 @@ impl NodeKey {
     pub fn signing_request(&self) -> Result<String, TlsError> {
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = DistinguishedName::new();
-        parameters
-            .serialize_request(&self.0)
-            .and_then(|request| request.pem())
-            .map_err(TlsError::Key)
+        parameters.serialize_request(&self.0).and_then(|request| request.pem()).map_err(TlsError::Key)
     }
 }

@@ -4,8 +4,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, SanType, date_time_ymd,
+    BasicConstraints, CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,
+    date_time_ymd,
 };
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -29,30 +29,19 @@ impl Authority {
         parameters.distinguished_name = DistinguishedName::new();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         let pem = parameters.self_signed(&key).unwrap().pem();
-        Self {
-            cluster,
-            pem,
-            issuer: Issuer::new(parameters, key),
-        }
+        Self { cluster, pem, issuer: Issuer::new(parameters, key) }
     }
 
     /// Signs a node's certificate, valid for two days from `not_before`.
     fn sign_from(&self, node: u64, role: Role, not_before: Duration) -> NodeIdentity {
         let key = NodeKey::generate().unwrap();
         let pair = KeyPair::from_pem(&key.to_pem()).unwrap();
-        let subject = Subject {
-            cluster: self.cluster.to_owned(),
-            node: NodeId(node),
-            roles: BTreeSet::from([role]),
-        };
+        let subject = Subject { cluster: self.cluster.to_owned(), node: NodeId(node), roles: BTreeSet::from([role]) };
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = DistinguishedName::new();
         let uri = subject.to_string().try_into().unwrap();
         parameters.subject_alt_names = vec![SanType::URI(uri)];
-        parameters.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         parameters.not_before = date_time_ymd(1970, 1, 1) + not_before;
         parameters.not_after = parameters.not_before + 2 * DAY;
         let certificate = parameters.signed_by(&pair, &self.issuer).unwrap();
@@ -107,15 +96,10 @@ async fn handshake(config: Arc<ClientConfig>, port: u16) -> std::io::Result<()> 
 #[tokio::test]
 async fn server_reads_the_client_identity_from_its_certificate() {
     let authority = Authority::new("c1");
-    let (server, client) = (
-        authority.tls(1, Role::Pacemaker),
-        authority.tls(7, Role::Heart),
-    );
+    let (server, client) = (authority.tls(1, Role::Pacemaker), authority.tls(7, Role::Heart));
 
     let (port, serving) = serve(&server).await;
-    handshake(client.client_config(ExpectedPeer::Pacemaker), port)
-        .await
-        .unwrap();
+    handshake(client.client_config(ExpectedPeer::Pacemaker), port).await.unwrap();
     let identity = serving.await.unwrap().identity.unwrap();
     assert_eq!(identity.node, NodeId(7));
     assert_eq!(identity.roles, BTreeSet::from([Role::Heart]));
@@ -142,9 +126,7 @@ async fn client_connects_only_to_the_expected_server() {
     let heart = authority.tls(3, Role::Heart);
     assert_eq!(check(&heart, ExpectedPeer::AnyNode).await, Ok(()));
     assert_eq!(check(&heart, ExpectedPeer::Node(NodeId(3))).await, Ok(()));
-    let other = check(&heart, ExpectedPeer::Node(NodeId(4)))
-        .await
-        .unwrap_err();
+    let other = check(&heart, ExpectedPeer::Node(NodeId(4))).await.unwrap_err();
     assert!(other.contains("node/3"), "{other}");
     assert!(check(&heart, ExpectedPeer::Pacemaker).await.is_err());
     let expired = authority.sign_from(3, Role::Heart, today() - 3 * DAY);
@@ -166,17 +148,8 @@ async fn untrusted_clients_are_rejected_and_expired_ones_are_recorded() {
     let expired = authority.sign_from(7, Role::Heart, today() - 3 * DAY);
     let expired = Tls::new(expired).unwrap();
     let (port, serving) = serve(&server).await;
-    handshake(expired.client_config(ExpectedPeer::Pacemaker), port)
-        .await
-        .unwrap();
-    assert!(
-        serving
-            .await
-            .unwrap()
-            .identity
-            .unwrap()
-            .is_expired_at(wall_clock())
-    );
+    handshake(expired.client_config(ExpectedPeer::Pacemaker), port).await.unwrap();
+    assert!(serving.await.unwrap().identity.unwrap().is_expired_at(wall_clock()));
 
     // Another authority, which the client trusts through a root of its own. It has to accept the server first.
     let foreign = Authority::new("c1").tls(7, Role::Heart);
@@ -202,10 +175,7 @@ async fn replaced_identity_is_used_from_the_next_connection() {
 
     let seen = serving.await.unwrap().identity.unwrap();
     assert_eq!(seen.roles, BTreeSet::from([Role::Router]));
-    for other in [
-        authority.sign(8, Role::Heart),
-        Authority::new("c1").sign(7, Role::Heart),
-    ] {
+    for other in [authority.sign(8, Role::Heart), Authority::new("c1").sign(7, Role::Heart)] {
         let refused = client.replace(other).unwrap_err();
         assert!(matches!(refused, TlsError::OtherIdentity), "{refused}");
     }
@@ -223,10 +193,7 @@ async fn ca_is_identified_by_its_fingerprint() {
 
     let other = fingerprint(&Authority::new("c1").pem).unwrap();
     let refused = fetch_authority(&endpoint, &other).await.unwrap_err();
-    assert!(
-        matches!(refused, TlsError::OtherAuthority { .. }),
-        "{refused}"
-    );
+    assert!(matches!(refused, TlsError::OtherAuthority { .. }), "{refused}");
     let refused = fetch_authority("127.0.0.1:1", &other).await.unwrap_err();
     assert!(matches!(refused, TlsError::Connect { .. }), "{refused}");
 }
@@ -254,11 +221,9 @@ fn identities_are_stored_intact_and_private() {
     let authority = Authority::new("c1");
     assert_eq!(NodeIdentity::load(&path).unwrap(), None);
 
-    for identity in [
-        authority.sign(7, Role::Heart),
-        authority.sign(7, Role::Heart),
-        Authority::new("c2").sign(8, Role::Heart),
-    ] {
+    for identity in
+        [authority.sign(7, Role::Heart), authority.sign(7, Role::Heart), Authority::new("c2").sign(8, Role::Heart)]
+    {
         identity.store(&path).unwrap();
         assert_eq!(NodeIdentity::load(&path).unwrap(), Some(identity));
     }
@@ -278,22 +243,10 @@ fn identity_with_mismatched_parts_is_rejected() {
     let other_key = NodeKey::generate().unwrap().to_pem();
     let other_authority = Authority::new("c1").pem;
     for bad in [
-        NodeIdentity {
-            key: other_key,
-            ..good.clone()
-        },
-        NodeIdentity {
-            authority: other_authority,
-            ..good.clone()
-        },
-        NodeIdentity {
-            node: NodeId(8),
-            ..good.clone()
-        },
-        NodeIdentity {
-            key: String::new(),
-            ..good.clone()
-        },
+        NodeIdentity { key: other_key, ..good.clone() },
+        NodeIdentity { authority: other_authority, ..good.clone() },
+        NodeIdentity { node: NodeId(8), ..good.clone() },
+        NodeIdentity { key: String::new(), ..good.clone() },
     ] {
         assert!(Tls::new(bad).is_err());
     }

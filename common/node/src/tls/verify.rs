@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use common::node::Role;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
-use rustls::client::{
-    VerifierBuilderError, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor,
-};
+use rustls::client::{VerifierBuilderError, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -56,23 +54,13 @@ impl Roots {
 
     pub(crate) fn new(certificate: CertificateDer<'static>) -> Result<Self, TlsError> {
         let mut store = RootCertStore::empty();
-        store
-            .add(certificate.clone())
-            .map_err(TlsError::Configuration)?;
-        Ok(Self {
-            certificate,
-            store: Arc::new(store),
-        })
+        store.add(certificate.clone()).map_err(TlsError::Configuration)?;
+        Ok(Self { certificate, store: Arc::new(store) })
     }
 
     /// Checks that this authority has signed a certificate, and that it was valid at `time`.
-    pub(crate) fn check_signed(
-        &self,
-        certificate: &CertificateDer<'_>,
-        time: UnixTime,
-    ) -> Result<(), TlsError> {
-        self.check_server(certificate, &[], time)
-            .map_err(TlsError::Configuration)
+    pub(crate) fn check_signed(&self, certificate: &CertificateDer<'_>, time: UnixTime) -> Result<(), TlsError> {
+        self.check_server(certificate, &[], time).map_err(TlsError::Configuration)
     }
 
     fn check_server(
@@ -132,11 +120,7 @@ impl std::error::Error for OtherNode {}
 
 impl ServerVerifier {
     pub(crate) fn new(roots: Roots, cluster: Option<String>, expected: ExpectedPeer) -> Self {
-        Self {
-            roots,
-            cluster,
-            expected,
-        }
+        Self { roots, cluster, expected }
     }
 }
 
@@ -151,17 +135,11 @@ impl ServerCertVerifier for ServerVerifier {
     ) -> Result<ServerCertVerified, Error> {
         let read = certificate::read(end_entity).map_err(refuse)?;
         // A clock that is behind must not prevent connections.
-        let time = if matches!(self.expected, ExpectedPeer::Tunnel(_)) {
-            read.valid_from
-        } else {
-            now.max(read.valid_from)
-        };
+        let time =
+            if matches!(self.expected, ExpectedPeer::Tunnel(_)) { read.valid_from } else { now.max(read.valid_from) };
         self.roots.check_server(end_entity, intermediates, time)?;
         let found = read.subject;
-        let is_ours = self
-            .cluster
-            .as_ref()
-            .is_none_or(|cluster| *cluster == found.cluster);
+        let is_ours = self.cluster.as_ref().is_none_or(|cluster| *cluster == found.cluster);
         let is_expected = match self.expected {
             ExpectedPeer::Pacemaker => found.roles.contains(&Role::Pacemaker),
             ExpectedPeer::Node(node) | ExpectedPeer::Tunnel(node) => found.node == node,
@@ -225,11 +203,10 @@ pub(crate) struct ClientVerifier {
 
 impl ClientVerifier {
     pub(crate) fn new(roots: &Roots, cluster: String) -> Result<Self, TlsError> {
-        let chain =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots.store), provider())
-                .allow_unauthenticated()
-                .build()
-                .map_err(|error| TlsError::Configuration(Error::General(error.to_string())))?;
+        let chain = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots.store), provider())
+            .allow_unauthenticated()
+            .build()
+            .map_err(|error| TlsError::Configuration(Error::General(error.to_string())))?;
         Ok(Self { chain, cluster })
     }
 }
@@ -250,14 +227,9 @@ impl ClientCertVerifier for ClientVerifier {
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let read = certificate::read(end_entity).map_err(refuse)?;
-        let verified = self
-            .chain
-            .verify_client_cert(end_entity, intermediates, read.valid_from)?;
+        let verified = self.chain.verify_client_cert(end_entity, intermediates, read.valid_from)?;
         if read.subject.cluster != self.cluster {
-            return Err(refuse(OtherNode {
-                found: read.subject,
-                expected: ExpectedPeer::AnyNode,
-            }));
+            return Err(refuse(OtherNode { found: read.subject, expected: ExpectedPeer::AnyNode }));
         }
         Ok(verified)
     }

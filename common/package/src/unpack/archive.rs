@@ -84,20 +84,12 @@ pub(super) struct Archive<Package: Read> {
 
 impl<Package: Read> Archive<Package> {
     pub(super) fn new(stream: Stream<Package>, limits: &Limits) -> Self {
-        Self {
-            stream,
-            path_bytes: limits.path_bytes,
-            buffer: vec![0; COPY_BUFFER_BYTES],
-            is_layer: false,
-        }
+        Self { stream, path_bytes: limits.path_bytes, buffer: vec![0; COPY_BUFFER_BYTES], is_layer: false }
     }
 
     /// Like [`new`](Self::new), for the layer of an image.
     pub(super) fn for_layer(stream: Stream<Package>, limits: &Limits) -> Self {
-        Self {
-            is_layer: true,
-            ..Self::new(stream, limits)
-        }
+        Self { is_layer: true, ..Self::new(stream, limits) }
     }
 
     /// The next entry; `None` at the end mark, after which only padding may follow.
@@ -119,9 +111,7 @@ impl<Package: Read> Archive<Package> {
                 return Ok(None);
             }
             verify_checksum(&header)?;
-            let size = header
-                .entry_size()
-                .map_err(|_| damaged("an entry's size is not a number"))?;
+            let size = header.entry_size().map_err(|_| damaged("an entry's size is not a number"))?;
             match header.entry_type() {
                 EntryType::GNULongName => {
                     let name = self.read_long_name(size)?;
@@ -140,34 +130,19 @@ impl<Package: Read> Archive<Package> {
     }
 
     /// Writes the content of the current file entry to `file`.
-    pub(super) fn copy_content(
-        &mut self,
-        size: u64,
-        mut file: &File,
-        path: &Path,
-    ) -> Result<(), UnpackError> {
+    pub(super) fn copy_content(&mut self, size: u64, mut file: &File, path: &Path) -> Result<(), UnpackError> {
         let mut remaining = size;
         while remaining > 0 {
-            let wanted = usize::try_from(remaining)
-                .unwrap_or(usize::MAX)
-                .min(COPY_BUFFER_BYTES);
+            let wanted = usize::try_from(remaining).unwrap_or(usize::MAX).min(COPY_BUFFER_BYTES);
             self.stream.read_exact(&mut self.buffer[..wanted])?;
-            file.write_all(&self.buffer[..wanted])
-                .map_err(|source| UnpackError::write(path.to_owned(), source))?;
+            file.write_all(&self.buffer[..wanted]).map_err(|source| UnpackError::write(path.to_owned(), source))?;
             remaining -= wanted as u64;
         }
         self.skip_padding(size)
     }
 
-    fn entry(
-        &mut self,
-        header: &Header,
-        size: u64,
-        extension: Extension,
-    ) -> Result<Entry, UnpackError> {
-        let path = extension
-            .path
-            .unwrap_or_else(|| header.path_bytes().into_owned());
+    fn entry(&mut self, header: &Header, size: u64, extension: Extension) -> Result<Entry, UnpackError> {
+        let path = extension.path.unwrap_or_else(|| header.path_bytes().into_owned());
         let refused = |reason| UnpackError::refused(&path, reason);
         if extension.size.is_some_and(|extended| extended != size) {
             return Err(refused("has two different sizes"));
@@ -182,21 +157,15 @@ impl<Package: Read> Archive<Package> {
         let kind = match header.entry_type() {
             EntryType::Directory => EntryKind::Directory,
             // Very old archives store a directory as an empty file with a trailing slash.
-            EntryType::Regular | EntryType::Continuous if path.ends_with(b"/") => {
-                EntryKind::Directory
-            }
+            EntryType::Regular | EntryType::Continuous if path.ends_with(b"/") => EntryKind::Directory,
             EntryType::Regular | EntryType::Continuous => {
                 self.stream.check(size)?;
                 EntryKind::File { size }
             }
             EntryType::Symlink => EntryKind::SymbolicLink { target: target()? },
             EntryType::Link => EntryKind::HardLink { target: target()? },
-            EntryType::Char | EntryType::Block => EntryKind::Special {
-                reason: "is a device",
-            },
-            EntryType::Fifo => EntryKind::Special {
-                reason: "is a named pipe",
-            },
+            EntryType::Char | EntryType::Block => EntryKind::Special { reason: "is a device" },
+            EntryType::Fifo => EntryKind::Special { reason: "is a named pipe" },
             EntryType::GNUSparse => {
                 return Err(refused("is a sparse file, which is not supported"));
             }
@@ -205,35 +174,23 @@ impl<Package: Read> Archive<Package> {
         let mode = match &kind {
             EntryKind::File { .. } => mode(header, &path, self.is_layer)? | OWNER_READS,
             EntryKind::Directory if size > 0 => return Err(refused("is a directory with content")),
-            EntryKind::Directory => {
-                mode(header, &path, self.is_layer)? | OWNER_READS | OWNER_EXECUTE
-            }
+            EntryKind::Directory => mode(header, &path, self.is_layer)? | OWNER_READS | OWNER_EXECUTE,
             EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } if size > 0 => {
                 return Err(refused("is a link with content"));
             }
             // The mode and time of links are ignored.
-            EntryKind::SymbolicLink { .. }
-            | EntryKind::HardLink { .. }
-            | EntryKind::Special { .. } => 0,
+            EntryKind::SymbolicLink { .. } | EntryKind::HardLink { .. } | EntryKind::Special { .. } => 0,
         };
         let modified = modified(header);
         let metadata = EntryMetadata { mode, modified };
         let owner = (header.uid().unwrap_or(0), header.gid().unwrap_or(0));
-        Ok(Entry {
-            path,
-            metadata,
-            owner,
-            kind,
-        })
+        Ok(Entry { path, metadata, owner, kind })
     }
 
     fn read_long_name(&mut self, size: u64) -> Result<Vec<u8>, UnpackError> {
         // One more for the terminating NUL.
         if size > self.path_bytes as u64 + 1 {
-            return Err(UnpackError::LimitExceeded {
-                what: "bytes of a path",
-                limit: self.path_bytes as u64,
-            });
+            return Err(UnpackError::LimitExceeded { what: "bytes of a path", limit: self.path_bytes as u64 });
         }
         let mut name = self.read_extension(size)?;
         if name.last() == Some(&0) {
@@ -310,10 +267,7 @@ impl<Package: Read> Archive<Package> {
 }
 
 fn damaged(reason: &'static str) -> UnpackError {
-    UnpackError::Damaged {
-        reason,
-        source: None,
-    }
+    UnpackError::Damaged { reason, source: None }
 }
 
 fn verify_checksum(header: &Header) -> Result<(), UnpackError> {
@@ -326,14 +280,9 @@ fn verify_checksum(header: &Header) -> Result<(), UnpackError> {
 }
 
 fn mode(header: &Header, path: &[u8], is_layer: bool) -> Result<u32, UnpackError> {
-    let mode = header
-        .mode()
-        .map_err(|_| UnpackError::refused(path, "has a mode that is not a number"))?;
+    let mode = header.mode().map_err(|_| UnpackError::refused(path, "has a mode that is not a number"))?;
     if mode & SPECIAL_MODE_BITS != 0 && !is_layer {
-        return Err(UnpackError::refused(
-            path,
-            "has the setuid, setgid or sticky bit",
-        ));
+        return Err(UnpackError::refused(path, "has the setuid, setgid or sticky bit"));
     }
     Ok(mode)
 }
@@ -355,10 +304,7 @@ fn set_once<Value>(field: &mut Option<Value>, value: Value) -> Result<(), Unpack
 
 fn refuse_sparse(key: &[u8]) -> Result<(), UnpackError> {
     if key.starts_with(b"GNU.sparse") {
-        return Err(UnpackError::refused(
-            key,
-            "announces a sparse file, which is not supported",
-        ));
+        return Err(UnpackError::refused(key, "announces a sparse file, which is not supported"));
     }
     Ok(())
 }
@@ -372,10 +318,7 @@ fn records(content: &[u8]) -> Result<Vec<Record<'_>>, UnpackError> {
     let mut found = Vec::new();
     let mut rest = content;
     while !rest.is_empty() {
-        let space = rest
-            .iter()
-            .position(|byte| *byte == b' ')
-            .ok_or_else(malformed)?;
+        let space = rest.iter().position(|byte| *byte == b' ').ok_or_else(malformed)?;
         let length: usize = std::str::from_utf8(&rest[..space])
             .ok()
             .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))
@@ -383,10 +326,7 @@ fn records(content: &[u8]) -> Result<Vec<Record<'_>>, UnpackError> {
             .ok_or_else(malformed)?;
         let record = rest.get(space + 1..length).ok_or_else(malformed)?;
         let (last, record) = record.split_last().ok_or_else(malformed)?;
-        let equals = record
-            .iter()
-            .position(|byte| *byte == b'=')
-            .ok_or_else(malformed)?;
+        let equals = record.iter().position(|byte| *byte == b'=').ok_or_else(malformed)?;
         if *last != b'\n' {
             return Err(malformed());
         }

@@ -75,13 +75,7 @@ impl ImageTree {
     /// # Errors
     /// If it cannot be opened.
     pub fn open(directory: &Path, owners: Option<Owners>, limits: Limits) -> io::Result<Self> {
-        Ok(Self {
-            root: File::open(directory)?,
-            owners,
-            limits,
-            entries: 0,
-            bytes: 0,
-        })
+        Ok(Self { root: File::open(directory)?, owners, limits, entries: 0, bytes: 0 })
     }
 
     /// Opens a path as a process in the image would.
@@ -90,18 +84,8 @@ impl ImageTree {
     /// The error of the system call.
     pub fn resolve(&self, path: &Path, flags: OFlags) -> io::Result<File> {
         let in_root = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-        let open = |_| {
-            openat2(
-                &self.root,
-                Path::new("/").join(path),
-                flags | OFlags::CLOEXEC,
-                Mode::empty(),
-                in_root,
-            )
-        };
-        let opened = (0..RESOLVE_TRIES)
-            .map(open)
-            .find(|opened| !matches!(opened, Err(Errno::AGAIN)));
+        let open = |_| openat2(&self.root, Path::new("/").join(path), flags | OFlags::CLOEXEC, Mode::empty(), in_root);
+        let opened = (0..RESOLVE_TRIES).map(open).find(|opened| !matches!(opened, Err(Errno::AGAIN)));
         Ok(opened.unwrap_or(Err(Errno::AGAIN))?.into())
     }
 
@@ -109,11 +93,7 @@ impl ImageTree {
     ///
     /// # Errors
     /// If the path is the root, or cannot be written.
-    pub fn replace(
-        &mut self,
-        path: &Path,
-        create: impl FnOnce(&Path) -> io::Result<()>,
-    ) -> io::Result<()> {
+    pub fn replace(&mut self, path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let location = self.locate(path)?;
         remove_if_present(&location.path)?;
         create(&location.path)
@@ -129,25 +109,17 @@ impl ImageTree {
         let mut created = BTreeSet::new();
         while let Some(entry) = archive.next_entry()? {
             let path = self.checked_path(&entry.path)?;
-            let size = if let EntryKind::File { size } = entry.kind {
-                size
-            } else {
-                0
-            };
+            let size = if let EntryKind::File { size } = entry.kind { size } else { 0 };
             self.count(size)?;
             let failed = |source| UnpackError::write(Path::new("/").join(&path), source);
             let file = self.add(&entry, &path, &mut created).map_err(failed)?;
             match file {
                 Some(file) => {
                     archive.copy_content(size, &file, &path)?;
-                    file.set_modified(entry.metadata.modified())
-                        .map_err(failed)?;
+                    file.set_modified(entry.metadata.modified()).map_err(failed)?;
                 }
                 None if size > 0 => {
-                    return Err(UnpackError::refused(
-                        &entry.path,
-                        "is a whiteout with content",
-                    ));
+                    return Err(UnpackError::refused(&entry.path, "is a whiteout with content"));
                 }
                 None => {}
             }
@@ -156,12 +128,7 @@ impl ImageTree {
     }
 
     /// Creates or removes what an entry names. Returns a file that the caller must fill.
-    fn add(
-        &mut self,
-        entry: &Entry,
-        path: &Path,
-        created: &mut BTreeSet<PathBuf>,
-    ) -> io::Result<Option<File>> {
+    fn add(&mut self, entry: &Entry, path: &Path, created: &mut BTreeSet<PathBuf>) -> io::Result<Option<File>> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return Ok(None);
         };
@@ -177,8 +144,7 @@ impl ImageTree {
         let location = self.locate(path)?;
         let target = &location.path;
         let is_directory = matches!(entry.kind, EntryKind::Directory);
-        let keeps_existing =
-            is_directory && target.symlink_metadata().is_ok_and(|found| found.is_dir());
+        let keeps_existing = is_directory && target.symlink_metadata().is_ok_and(|found| found.is_dir());
         if !keeps_existing {
             remove_if_present(target)?;
         }
@@ -220,18 +186,11 @@ impl ImageTree {
         // Repeated whiteouts cost time too.
         self.count(0).map_err(io::Error::other)?;
         let location = self.locate(path)?;
-        let is_new = created
-            .range(path.to_owned()..)
-            .next()
-            .is_some_and(|first| first.starts_with(path));
+        let is_new = created.range(path.to_owned()..).next().is_some_and(|first| first.starts_with(path));
         if !is_new {
             return remove_if_present(&location.path);
         }
-        if location
-            .path
-            .symlink_metadata()
-            .is_ok_and(|found| found.is_dir())
-        {
+        if location.path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
             self.clear(path, created)?;
         }
         Ok(())
@@ -239,15 +198,9 @@ impl ImageTree {
 
     /// Opens the parent of a path, which is created if necessary.
     fn locate(&mut self, path: &Path) -> io::Result<Location> {
-        let (parent, name) = path
-            .parent()
-            .zip(path.file_name())
-            .ok_or(io::ErrorKind::InvalidInput)?;
+        let (parent, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
         let parent = self.directory(parent)?;
-        Ok(Location {
-            path: name_of(&parent).join(name),
-            _parent: parent,
-        })
+        Ok(Location { path: name_of(&parent).join(name), _parent: parent })
     }
 
     fn directory(&mut self, path: &Path) -> io::Result<File> {
@@ -265,13 +218,7 @@ impl ImageTree {
     }
 
     fn set_owner(&self, path: &Path, (user, group): (u64, u64)) -> io::Result<()> {
-        self.owners.map_or(Ok(()), |owners| {
-            lchown(
-                path,
-                Some(owners.host_id(user)),
-                Some(owners.host_id(group)),
-            )
-        })
+        self.owners.map_or(Ok(()), |owners| lchown(path, Some(owners.host_id(user)), Some(owners.host_id(group))))
     }
 
     /// The path of an entry, relative to the root.
@@ -281,14 +228,9 @@ impl ImageTree {
             return Err(UnpackError::refused(text, "leads out of the image"));
         }
         if text.len() > self.limits.path_bytes || components.clone().count() > self.limits.depth {
-            return Err(UnpackError::refused(
-                text,
-                "is too long, or nested too deeply",
-            ));
+            return Err(UnpackError::refused(text, "is too long, or nested too deeply"));
         }
-        Ok(components
-            .filter(|one| matches!(one, Component::Normal(_)))
-            .collect())
+        Ok(components.filter(|one| matches!(one, Component::Normal(_))).collect())
     }
 
     fn count(&mut self, bytes: u64) -> Result<(), UnpackError> {

@@ -14,8 +14,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use rustix::fs::{
-    AtFlags, CWD, Mode, OFlags, ResolveFlags, fchmod, fstat, linkat, mkdirat, openat, openat2,
-    symlinkat,
+    AtFlags, CWD, Mode, OFlags, ResolveFlags, fchmod, fstat, linkat, mkdirat, openat, openat2, symlinkat,
 };
 use rustix::path::Arg;
 
@@ -76,13 +75,9 @@ impl Layout {
         let root = open_directory(CWD, destination).and_then(|root| {
             let created = fstat(&root)?.st_mode;
             fchmod(&root, DIRECTORY_MODE)?;
-            Ok((
-                root,
-                created & DIRECTORY_MODE.bits() == DIRECTORY_MODE.bits(),
-            ))
+            Ok((root, created & DIRECTORY_MODE.bits() == DIRECTORY_MODE.bits()))
         });
-        let (root, is_mode_kept) =
-            root.map_err(|errno| UnpackError::write(destination.to_owned(), errno.into()))?;
+        let (root, is_mode_kept) = root.map_err(|errno| UnpackError::write(destination.to_owned(), errno.into()))?;
         Ok(Self {
             destination: destination.to_owned(),
             root,
@@ -140,11 +135,7 @@ impl Layout {
         self.destination.join(OsStr::from_bytes(path))
     }
 
-    pub(super) fn add_directory(
-        &mut self,
-        path: &[u8],
-        metadata: EntryMetadata,
-    ) -> Result<(), UnpackError> {
+    pub(super) fn add_directory(&mut self, path: &[u8], metadata: EntryMetadata) -> Result<(), UnpackError> {
         let components = self.components(path)?;
         let Some(resolved) = self.resolve(path, &components)? else {
             // The root itself already exists.
@@ -163,12 +154,7 @@ impl Layout {
     }
 
     /// Creates an empty file, which the caller fills.
-    pub(super) fn add_file(
-        &mut self,
-        path: &[u8],
-        metadata: EntryMetadata,
-        size: u64,
-    ) -> Result<File, UnpackError> {
+    pub(super) fn add_file(&mut self, path: &[u8], metadata: EntryMetadata, size: u64) -> Result<File, UnpackError> {
         let components = self.components(path)?;
         let resolved = self.resolve_new(path, &components)?;
         self.count_entry()?;
@@ -183,33 +169,24 @@ impl Layout {
         )
         .and_then(|file| fchmod(&file, mode).map(|()| file))
         .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
-        self.nodes
-            .insert((resolved.parent, resolved.name.into()), Node::File { size });
+        self.nodes.insert((resolved.parent, resolved.name.into()), Node::File { size });
         self.summary.files += 1;
         self.summary.bytes = bytes;
         self.summary.bytes_on_disk += size.next_multiple_of(BLOCK_BYTES);
         Ok(file.into())
     }
 
-    pub(super) fn add_symbolic_link(
-        &mut self,
-        path: &[u8],
-        target: &[u8],
-    ) -> Result<(), UnpackError> {
+    pub(super) fn add_symbolic_link(&mut self, path: &[u8], target: &[u8]) -> Result<(), UnpackError> {
         let components = self.components(path)?;
         let resolved = self.resolve_new(path, &components)?;
         if target.is_empty() || target.contains(&0) || target.len() > self.limits.path_bytes {
-            return Err(UnpackError::refused(
-                path,
-                "is a link with an invalid target",
-            ));
+            return Err(UnpackError::refused(path, "is a link with an invalid target"));
         }
         self.count_entry()?;
         let parent = self.parent(path, resolved.parent, &components)?;
         symlinkat(target, parent, resolved.name)
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
-        self.nodes
-            .insert((resolved.parent, resolved.name.into()), Node::SymbolicLink);
+        self.nodes.insert((resolved.parent, resolved.name.into()), Node::SymbolicLink);
         self.summary.links += 1;
         Ok(())
     }
@@ -232,9 +209,7 @@ impl Layout {
                 return Err(UnpackError::refused(path, NOT_EARLIER));
             }
         }
-        let (Some(Node::File { size }), Some((target_name, _))) =
-            (node, target_components.split_last())
-        else {
+        let (Some(Node::File { size }), Some((target_name, _))) = (node, target_components.split_last()) else {
             return Err(UnpackError::refused(path, NOT_EARLIER));
         };
         let components = self.components(path)?;
@@ -245,8 +220,7 @@ impl Layout {
         let to = self.parent(path, resolved.parent, &components)?;
         linkat(from, *target_name, to, resolved.name, AtFlags::empty())
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
-        self.nodes
-            .insert((resolved.parent, resolved.name.into()), Node::File { size });
+        self.nodes.insert((resolved.parent, resolved.name.into()), Node::File { size });
         self.summary.files += 1;
         self.summary.bytes = bytes;
         self.summary.bytes_on_disk += size.next_multiple_of(BLOCK_BYTES);
@@ -256,64 +230,39 @@ impl Layout {
     /// Splits a path, and ignores `.` and `//`. Absolute paths, `..`, and paths that are too long are refused.
     fn components<'a>(&self, path: &'a [u8]) -> Result<Vec<&'a [u8]>, UnpackError> {
         if path.len() > self.limits.path_bytes {
-            return Err(UnpackError::LimitExceeded {
-                what: "bytes of a path",
-                limit: self.limits.path_bytes as u64,
-            });
+            return Err(UnpackError::LimitExceeded { what: "bytes of a path", limit: self.limits.path_bytes as u64 });
         }
         if path.is_empty() || path.starts_with(b"/") || path.contains(&0) {
             return Err(UnpackError::refused(path, "is not a relative path"));
         }
-        let components: Vec<&[u8]> = path
-            .split(|byte| *byte == b'/')
-            .filter(|component| !matches!(*component, b"" | b"."))
-            .collect();
+        let components: Vec<&[u8]> =
+            path.split(|byte| *byte == b'/').filter(|component| !matches!(*component, b"" | b".")).collect();
         if components.contains(&&b".."[..]) {
             return Err(UnpackError::refused(path, "leads out of the package"));
         }
         if components.len() > self.limits.depth {
-            return Err(UnpackError::LimitExceeded {
-                what: "nested directories",
-                limit: self.limits.depth as u64,
-            });
+            return Err(UnpackError::LimitExceeded { what: "nested directories", limit: self.limits.depth as u64 });
         }
-        if components
-            .iter()
-            .any(|component| component.len() > NAME_MAX_BYTES)
-        {
-            return Err(UnpackError::LimitExceeded {
-                what: "bytes of a file's name",
-                limit: NAME_MAX_BYTES as u64,
-            });
+        if components.iter().any(|component| component.len() > NAME_MAX_BYTES) {
+            return Err(UnpackError::LimitExceeded { what: "bytes of a file's name", limit: NAME_MAX_BYTES as u64 });
         }
         Ok(components)
     }
 
     /// Checks the path of an entry that must not exist yet.
-    fn resolve_new<'a>(
-        &mut self,
-        path: &[u8],
-        components: &[&'a [u8]],
-    ) -> Result<CheckedPath<'a>, UnpackError> {
+    fn resolve_new<'a>(&mut self, path: &[u8], components: &[&'a [u8]]) -> Result<CheckedPath<'a>, UnpackError> {
         let resolved = self
             .resolve(path, components)?
             .filter(|_| !path.ends_with(b"/"))
             .ok_or_else(|| UnpackError::refused(path, "is a directory's name"))?;
-        if self
-            .nodes
-            .contains_key(&(resolved.parent, resolved.name.into()))
-        {
+        if self.nodes.contains_key(&(resolved.parent, resolved.name.into())) {
             return Err(UnpackError::refused(path, "occurs twice"));
         }
         Ok(resolved)
     }
 
     /// Walks to the parent, and creates directories that have no entry; `None` for the root.
-    fn resolve<'a>(
-        &mut self,
-        path: &[u8],
-        components: &[&'a [u8]],
-    ) -> Result<Option<CheckedPath<'a>>, UnpackError> {
+    fn resolve<'a>(&mut self, path: &[u8], components: &[&'a [u8]]) -> Result<Option<CheckedPath<'a>>, UnpackError> {
         let Some((name, parents)) = components.split_last() else {
             return Ok(None);
         };
@@ -328,10 +277,7 @@ impl Layout {
                     return Err(UnpackError::refused(path, "is below a file"));
                 }
                 None => {
-                    let resolved = CheckedPath {
-                        parent,
-                        name: component,
-                    };
+                    let resolved = CheckedPath { parent, name: component };
                     self.make_directory(&components[..=depth].join(&b'/'), &resolved)?
                 }
             };
@@ -339,11 +285,7 @@ impl Layout {
         Ok(Some(CheckedPath { parent, name }))
     }
 
-    fn make_directory(
-        &mut self,
-        path: &[u8],
-        resolved: &CheckedPath<'_>,
-    ) -> Result<DirectoryNumber, UnpackError> {
+    fn make_directory(&mut self, path: &[u8], resolved: &CheckedPath<'_>) -> Result<DirectoryNumber, UnpackError> {
         self.count_entry()?;
         let components = self.components(path)?;
         let is_mode_kept = self.is_mode_kept;
@@ -355,48 +297,26 @@ impl Layout {
             })
             .map_err(|errno| UnpackError::write(self.disk_path(path), errno.into()))?;
         let name: Rc<[u8]> = resolved.name.into();
-        self.directories.push(Directory {
-            parent: resolved.parent,
-            name: Rc::clone(&name),
-            metadata: None,
-        });
+        self.directories.push(Directory { parent: resolved.parent, name: Rc::clone(&name), metadata: None });
         let number = self.directories.len();
-        self.nodes
-            .insert((resolved.parent, name), Node::Directory(number));
+        self.nodes.insert((resolved.parent, name), Node::Directory(number));
         self.summary.directories += 1;
         Ok(number)
     }
 
     /// The open parent directory of the last of `components`.
-    fn parent(
-        &mut self,
-        path: &[u8],
-        number: DirectoryNumber,
-        components: &[&[u8]],
-    ) -> Result<&OwnedFd, UnpackError> {
-        let is_open = self
-            .last_parent
-            .as_ref()
-            .is_some_and(|(open, _)| *open == number);
+    fn parent(&mut self, path: &[u8], number: DirectoryNumber, components: &[&[u8]]) -> Result<&OwnedFd, UnpackError> {
+        let is_open = self.last_parent.as_ref().is_some_and(|(open, _)| *open == number);
         if !is_open {
             let opened = self.open_directory(path, components)?;
             self.last_parent = Some((number, opened));
         }
-        Ok(self
-            .last_parent
-            .as_ref()
-            .map_or(&self.root, |(_, descriptor)| descriptor))
+        Ok(self.last_parent.as_ref().map_or(&self.root, |(_, descriptor)| descriptor))
     }
 
     fn open_directory(&self, path: &[u8], components: &[&[u8]]) -> Result<OwnedFd, UnpackError> {
-        let parents = components
-            .split_last()
-            .map_or(&[][..], |(_, parents)| parents);
-        let relative = if parents.is_empty() {
-            b".".to_vec()
-        } else {
-            parents.join(&b'/')
-        };
+        let parents = components.split_last().map_or(&[][..], |(_, parents)| parents);
+        let relative = if parents.is_empty() { b".".to_vec() } else { parents.join(&b'/') };
         openat2(
             &self.root,
             relative,
@@ -411,10 +331,7 @@ impl Layout {
     fn count_entry(&mut self) -> Result<(), UnpackError> {
         let entries = self.summary.files + self.summary.directories + self.summary.links;
         if entries >= self.limits.entries {
-            return Err(UnpackError::LimitExceeded {
-                what: "files and directories",
-                limit: self.limits.entries,
-            });
+            return Err(UnpackError::LimitExceeded { what: "files and directories", limit: self.limits.entries });
         }
         Ok(())
     }
@@ -433,10 +350,5 @@ impl Layout {
 }
 
 fn open_directory(parent: impl AsFd, name: impl Arg) -> rustix::io::Result<OwnedFd> {
-    openat(
-        parent,
-        name,
-        OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-        Mode::empty(),
-    )
+    openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
 }

@@ -32,41 +32,26 @@ enum Decoder<Package: Read> {
 }
 
 /// Detects the format of `package` by its first bytes.
-pub(super) fn open<Package: Read>(
-    mut package: Package,
-    limits: &Limits,
-) -> Result<Stream<Package>, UnpackError> {
+pub(super) fn open<Package: Read>(mut package: Package, limits: &Limits) -> Result<Stream<Package>, UnpackError> {
     let mut magic = Vec::new();
-    (&mut package)
-        .take(ZSTD_MAGIC.len() as u64)
-        .read_to_end(&mut magic)
-        .map_err(damaged)?;
+    (&mut package).take(ZSTD_MAGIC.len() as u64).read_to_end(&mut magic).map_err(damaged)?;
     let is_zstd = magic.starts_with(ZSTD_MAGIC);
     let is_gzip = magic.starts_with(GZIP_MAGIC);
     let input = BufReader::with_capacity(INPUT_BUFFER_BYTES, Cursor::new(magic).chain(package));
     let decoder = if is_zstd {
         let mut decoder = zstd::Decoder::with_buffer(input).map_err(damaged)?;
-        decoder
-            .window_log_max(ZSTD_WINDOW_LOG_MAX)
-            .map_err(damaged)?;
+        decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(damaged)?;
         Decoder::Zstd(Box::new(decoder))
     } else if is_gzip {
         Decoder::Gzip(Box::new(MultiGzDecoder::new(input)))
     } else {
         Decoder::Plain(Box::new(input))
     };
-    Ok(Stream {
-        decoder,
-        uncompressed: 0,
-        limits: *limits,
-    })
+    Ok(Stream { decoder, uncompressed: 0, limits: *limits })
 }
 
 fn damaged(source: io::Error) -> UnpackError {
-    UnpackError::Damaged {
-        reason: "it could not be read or decompressed",
-        source: Some(source),
-    }
+    UnpackError::Damaged { reason: "it could not be read or decompressed", source: Some(source) }
 }
 
 impl<Package: Read> Stream<Package> {
@@ -91,10 +76,7 @@ impl<Package: Read> Stream<Package> {
     /// Checks early whether `more` bytes would exceed a limit.
     pub(super) fn check(&self, more: u64) -> Result<(), UnpackError> {
         if self.uncompressed.saturating_add(more) > self.limits.total_bytes {
-            return Err(UnpackError::LimitExceeded {
-                what: "uncompressed bytes",
-                limit: self.limits.total_bytes,
-            });
+            return Err(UnpackError::LimitExceeded { what: "uncompressed bytes", limit: self.limits.total_bytes });
         }
         Ok(())
     }

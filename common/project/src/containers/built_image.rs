@@ -90,12 +90,10 @@ fn add_volumes(draft: &mut Draft) {
     if volumes.is_empty() && draft.env.contains_key(common::suggestions::RULES) {
         return draft.notice(format!("{FILE} has no VOLUME, so each deployment loses the files that the application writes, except for the SQLite databases and keys that the cluster finds"));
     } else if volumes.is_empty() {
-        let others = if draft.needs.image_databases.is_empty() {
-            ""
-        } else {
-            "other "
-        };
-        return draft.notice(format!("{FILE} has no VOLUME, so the {others}files that the application writes are lost at each deployment"));
+        let others = if draft.needs.image_databases.is_empty() { "" } else { "other " };
+        return draft.notice(format!(
+            "{FILE} has no VOLUME, so the {others}files that the application writes are lost at each deployment"
+        ));
     }
     for process in &mut draft.processes {
         if let Program::Image(keys) = &mut process.program {
@@ -111,30 +109,18 @@ fn add_volumes(draft: &mut Draft) {
 /// Adds the directories of the SQLite databases that the image's variables name, such as `/data` for `/data/app.db`.
 fn add_database_directories(source: &Source<'_>, file: &str, draft: &mut Draft) {
     let top = docker::working_directory(source).unwrap_or_default();
-    for value in docker::environment(source)
-        .iter()
-        .filter(|value| is_database(value))
-    {
-        let directory = capture(
-            pattern!(r"^(?:sqlite[\w+]*:///|file:)?(/[\w./-]+)/[^/]+$"),
-            value,
-        )
-        .and_then(absolute_path);
+    for value in docker::environment(source).iter().filter(|value| is_database(value)) {
+        let directory =
+            capture(pattern!(r"^(?:sqlite[\w+]*:///|file:)?(/[\w./-]+)/[^/]+$"), value).and_then(absolute_path);
         // A directory with code would hide that of later images.
         if let Some(directory) = directory
             && pattern!(r"/(data|db|database|storage|config)$").is_match(&directory)
             && !is_disposable(&directory)
             && !Path::new(&top).starts_with(&directory)
             && !has_code(source, Path::new(&directory).strip_prefix(&top).ok())
-            && !draft
-                .disks
-                .iter()
-                .any(|disk| Path::new(&directory).starts_with(disk))
+            && !draft.disks.iter().any(|disk| Path::new(&directory).starts_with(disk))
         {
-            draft.explain(
-                file,
-                format!("the application stores data in `{directory}`"),
-            );
+            draft.explain(file, format!("the application stores data in `{directory}`"));
             draft.disks.push(directory);
         }
     }
@@ -146,10 +132,7 @@ fn add_guessed_volumes(source: &Source<'_>, kept: &[(KeptPath, String)], draft: 
         return;
     };
     let has_declared = !draft.disks.is_empty();
-    let kept: Vec<_> = kept
-        .iter()
-        .filter(|(path, _)| !is_stored_elsewhere(source, path, draft))
-        .collect();
+    let kept: Vec<_> = kept.iter().filter(|(path, _)| !is_stored_elsewhere(source, path, draft)).collect();
     // A later version of the code may no longer lead to the same guess.
     draft.disks.extend(existing.volumes.iter().cloned());
     let top = docker::working_directory(source);
@@ -160,9 +143,7 @@ fn add_guessed_volumes(source: &Source<'_>, kept: &[(KeptPath, String)], draft: 
         let running = existing.kept.as_deref().unwrap_or_default();
         let is_running = running.iter().any(|other| other.path() == whole);
         // A translation keeps declared disks under other names.
-        if draft
-            .platform_file
-            .is_some_and(|file| reason.starts_with(file))
+        if draft.platform_file.is_some_and(|file| reason.starts_with(file))
             || draft.disks.iter().any(|disk| whole.starts_with(disk))
             || running.iter().any(is_kept)
             || existing.has_replaced(&whole)
@@ -205,23 +186,12 @@ fn uploads_to_volumes(source: &Source<'_>, place: &str, disks: &[String]) -> boo
 /// True if a database server replaces a path, or if a variable has its counterpart in a volume.
 fn is_stored_elsewhere(source: &Source<'_>, path: &KeptPath, draft: &Draft) -> bool {
     let is_sql = |plugin: &str| [POSTGRES, MYSQL].contains(&plugin);
-    let mut services = source
-        .existing
-        .into_iter()
-        .flat_map(|existing| existing.services.keys());
+    let mut services = source.existing.into_iter().flat_map(|existing| existing.services.keys());
     let has_server = services.any(|plugin| is_sql(plugin))
-        || draft
-            .databases
-            .iter()
-            .any(|database| database.is_used && is_sql(database.plugin));
+        || draft.databases.iter().any(|database| database.is_used && is_sql(database.plugin));
     let mut values = docker::environment(source);
     values.extend(draft.env.values().cloned());
-    values.retain(|value| {
-        draft
-            .disks
-            .iter()
-            .any(|disk| compose::is_below(value, disk))
-    });
+    values.retain(|value| draft.disks.iter().any(|disk| compose::is_below(value, disk)));
     if path.is_database() {
         has_server || values.iter().any(|value| is_database(value))
     } else {
@@ -244,25 +214,19 @@ fn volume_for(source: &Source<'_>, path: &KeptPath, whole: &Path) -> Option<Kept
 
 /// True if a directory of the project has other files than databases.
 fn has_code(source: &Source<'_>, directory: Option<&Path>) -> bool {
-    let mut names = source
-        .paths
-        .iter()
-        .filter_map(|file| Path::new(file).strip_prefix(directory?).ok()?.to_str());
+    let mut names = source.paths.iter().filter_map(|file| Path::new(file).strip_prefix(directory?).ok()?.to_str());
     names.any(|name| !name.starts_with('.') && !is_database(name))
 }
 
 /// True for a new application's `Dockerfile` for production. If it is not built, the plan says why.
 pub(crate) fn is_expected(source: &Source<'_>) -> bool {
-    source.approach == Approach::Best
-        && source.follows(Rule::PreferDockerfile)
-        && !docker::is_for_development(source)
+    source.approach == Approach::Best && source.follows(Rule::PreferDockerfile) && !docker::is_for_development(source)
 }
 
 /// True if a new application is better off with its image than with this translation.
 pub(crate) fn is_preferred(source: &Source<'_>, translation: &Draft) -> bool {
     let keeps_files = source.follows(Rule::PreferDockerfile)
-        || !translation.is_translated
-            && (translation.keep.is_empty() || !own_volumes(source).is_empty());
+        || !translation.is_translated && (translation.keep.is_empty() || !own_volumes(source).is_empty());
     source.supports(Capability::Dockerfiles)
         && keeps_files
         && !(source.follows(Rule::SkipUnfitDockerfile) && docker::is_for_development(source))

@@ -39,12 +39,7 @@ pub(crate) use data_directories::{add_volumes, is_below};
 pub use environment::ComposeSettings;
 
 /// The names of the file, in the order in which Docker looks for them.
-pub(crate) const FILES: [&str; 4] = [
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yml",
-    "docker-compose.yaml",
-];
+pub(crate) const FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 /// The variable with the database of Divio's applications.
 const DIVIO_URL: &str = "DEFAULT_DATABASE_DSN";
 
@@ -55,8 +50,7 @@ const IGNORED_KEYS: &str = "build command container_name depends_on environment 
 /// The name of the project's compose file, and its content or the place and reason why it cannot be read.
 fn load(source: &Source<'_>) -> Option<(&'static str, Result<Rc<Node>, String>)> {
     let (file, text) = source.first_text(&FILES)?;
-    let root =
-        parse_foreign(&text).map_err(|fault| format!("{file}:{}: {}", fault.line, fault.message));
+    let root = parse_foreign(&text).map_err(|fault| format!("{file}:{}: {}", fault.line, fault.message));
     Some((file, root.map(|(root, _)| root)))
 }
 
@@ -74,10 +68,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     };
     let services = services_of(&root);
     add_images(source, file, services, draft);
-    let image = draft
-        .processes
-        .iter()
-        .position(|process| process.name == WEB);
+    let image = draft.processes.iter().position(|process| process.name == WEB);
     let image = image.map(|directory| draft.processes.remove(directory));
     for entry in services {
         let (name, service) = (entry.key.as_str(), &*entry.value);
@@ -102,10 +93,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
         }
         for other in service.entries() {
             if !IGNORED_KEYS.split(' ').any(|key| key == other.key) {
-                draft.notice(format!(
-                    "{file}:{}: `{}` of `{name}` is not carried over",
-                    other.position.line, other.key
-                ));
+                draft
+                    .notice(format!("{file}:{}: `{}` of `{name}` is not carried over", other.position.line, other.key));
             }
         }
         add_service(entry, image.as_ref(), &reason, draft);
@@ -122,14 +111,9 @@ pub(crate) fn add_databases(source: &Source<'_>, draft: &mut Draft) {
         Ok(root) => add_images(source, file, services_of(&root), draft),
         Err(reason) => return draft.warn(format!("{reason}, so the file is left out")),
     }
-    let parts = if draft.is_image() && source.follows(Rule::ImageVolumes) {
-        "databases and volumes"
-    } else {
-        "databases"
-    };
-    draft.notice(format!(
-        "only the {parts} of {file} are used: `pm deploy --compose` runs all of its services"
-    ));
+    let parts =
+        if draft.is_image() && source.follows(Rule::ImageVolumes) { "databases and volumes" } else { "databases" };
+    draft.notice(format!("only the {parts} of {file} are used: `pm deploy --compose` runs all of its services"));
 }
 
 /// The name of an image without its registry, its owner and its tag.
@@ -153,14 +137,10 @@ pub(crate) fn runs_published_image(name: &str, source: &Source<'_>) -> bool {
 
 /// Makes sure that the workers do not run without the service that gets the requests.
 fn ensure_web(file: &str, services: &[Entry], image: Option<Process>, draft: &mut Draft) {
-    let public = services
-        .iter()
-        .find(|entry| entry.value.get("build").is_some() && is_public(&entry.value));
+    let public = services.iter().find(|entry| entry.value.get("build").is_some() && is_public(&entry.value));
     if draft.has_no_processes() {
         draft.processes.extend(image);
-    } else if let Some(public) =
-        public.filter(|_| draft.processes.iter().all(|process| process.is_worker))
-    {
+    } else if let Some(public) = public.filter(|_| draft.processes.iter().all(|process| process.is_worker)) {
         let reason = format!(
             "{file}:{}: no file says which program `{}` runs in production: write a Procfile with a line such as `web: COMMAND`",
             public.position.line, public.key
@@ -220,32 +200,22 @@ fn add_other_images(
             }
             continue;
         };
-        let mut database = Database {
-            is_used: false,
-            ..Database::new(name, plugin, &reason).with_image(image, source)
-        };
+        let mut database =
+            Database { is_used: false, ..Database::new(name, plugin, &reason).with_image(image, source) };
         for variables in lists {
             database.adopt(variables);
         }
-        if database
-            .env
-            .values()
-            .filter(|template| *template == "{url}" || template.contains("://"))
-            .count()
-            > 1
-        {
+        if database.env.values().filter(|template| *template == "{url}" || template.contains("://")).count() > 1 {
             draft.warn(format!("{reason}: all URLs of `{name}` lead to one database, even if they named several: clearing one clears all"));
         }
-        if plugin == POSTGRES
-            && source
-                .text(".env-local")
-                .is_some_and(|text| text.contains(DIVIO_URL))
-        {
+        if plugin == POSTGRES && source.text(".env-local").is_some_and(|text| text.contains(DIVIO_URL)) {
             database.set(DIVIO_URL, "{url}");
             database.is_used = true;
         }
         if ["postgis", "pgvector"].contains(&product) {
-            draft.warn(format!("{reason}: `{name}` needs an extension: run `pm init`, and list it under `extensions` of the service"));
+            draft.warn(format!(
+                "{reason}: `{name}` needs an extension: run `pm init`, and list it under `extensions` of the service"
+            ));
         }
         draft.databases.push(database);
     }
@@ -254,10 +224,7 @@ fn add_other_images(
 /// The directory that a service is built from, unless that is the project's own.
 fn other_directory(service: &Node) -> Option<&str> {
     let built = service.get("build")?;
-    let directory = built
-        .text()
-        .or_else(|| built.get("context")?.text())?
-        .trim_start_matches("./");
+    let directory = built.text().or_else(|| built.get("context")?.text())?.trim_start_matches("./");
     (!["", "."].contains(&directory)).then_some(directory)
 }
 
@@ -268,14 +235,10 @@ fn is_public(service: &Node) -> bool {
 fn add_service(entry: &Entry, image: Option<&Process>, reason: &str, draft: &mut Draft) {
     let (name, service) = (&entry.key, &*entry.value);
     let port = port(service);
-    let named = service
-        .get("command")
-        .map(|node| with_port(&command(node), &port).0);
+    let named = service.get("command").map(|node| with_port(&command(node), &port).0);
     let named = named.map(Program::Shell);
     let Some(program) = named.or_else(|| Some(image?.program.clone())) else {
-        draft.warn(format!(
-            "{reason}: `{name}` has no command, and is left out"
-        ));
+        draft.warn(format!("{reason}: `{name}` has no command, and is left out"));
         return;
     };
     let mut process = Process::new(name, program, reason);
@@ -289,7 +252,8 @@ fn add_service(entry: &Entry, image: Option<&Process>, reason: &str, draft: &mut
                 process.env.insert(name, value);
             }
             _ if draft.databases.iter().any(|database| database.env.contains_key(&name)) => {}
-            _ => draft.warn(format!( "{reason}: `{name}` comes from the developer's environment: set it with `pm env set APP {name}`"
+            _ => draft.warn(format!(
+                "{reason}: `{name}` comes from the developer's environment: set it with `pm env set APP {name}`"
             )),
         }
     }

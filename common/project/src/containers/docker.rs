@@ -71,12 +71,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
     let mut layout = Layout::of(&instructions, draft);
-    known
-        .values
-        .insert("HOME".to_owned(), layout.sandbox_root.clone());
-    known
-        .values
-        .insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
+    known.values.insert("HOME".to_owned(), layout.sandbox_root.clone());
+    known.values.insert("PATH".to_owned(), "/usr/local/bin:/usr/bin:/bin".to_owned());
     draft.language = Some(language);
     draft.is_translated = true;
     for instruction in &instructions {
@@ -92,10 +88,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     let exposed = exposed_port(&instructions);
     let port = exposed.map(|port| known.expand(port));
-    let (text, has_port) = with_port(
-        &layout.rewrite_paths(&program.rest),
-        port.as_deref().unwrap_or(DEFAULT_PORT),
-    );
+    let (text, has_port) = with_port(&layout.rewrite_paths(&program.rest), port.as_deref().unwrap_or(DEFAULT_PORT));
     let reason = format!("{FILE}:{}", program.line);
     let is_fixed = !has_port && source.may_fix_port();
     let fixed = port.and_then(|port| is_fixed.then_some(port.trim().parse::<u16>().ok()?));
@@ -118,7 +111,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 /// True if the file can be carried over completely, and runs a server for production.
 pub(crate) fn is_portable(source: &Source<'_>) -> bool {
     let mut draft = Draft::new("");
-    let is_outside = |process: &Process| matches!(&process.program, Program::Shell(command) if command.starts_with('/'));
+    let is_outside =
+        |process: &Process| matches!(&process.program, Program::Shell(command) if command.starts_with('/'));
     add(source, &mut draft)
         && draft.is_translated
         && !draft.processes.iter().any(is_outside)
@@ -180,9 +174,7 @@ pub(crate) fn is_for_development(source: &Source<'_>) -> bool {
 
 /// True for a command that starts such a server.
 pub(crate) fn is_development_server(command: &str) -> bool {
-    let servers = pattern!(
-        r"runserver|flask .*run\b|--reload|nodemon|(npm|yarn|pnpm|bun) (run )?(start:)?dev\b"
-    );
+    let servers = pattern!(r"runserver|flask .*run\b|--reload|nodemon|(npm|yarn|pnpm|bun) (run )?(start:)?dev\b");
     servers.is_match(command)
 }
 
@@ -197,10 +189,7 @@ pub(crate) fn working_directory(source: &Source<'_>) -> Option<String> {
 pub(crate) fn environment(source: &Source<'_>) -> Vec<String> {
     let stage = last_stage(&built_text(source));
     let settings = stage.iter().filter(|instruction| instruction.name == "ENV");
-    settings
-        .flat_map(|instruction| variables(&instruction.rest))
-        .map(|(_, value)| value)
-        .collect()
+    settings.flat_map(|instruction| variables(&instruction.rest)).map(|(_, value)| value).collect()
 }
 
 /// The arguments of each instruction with a name in a stage, by default the last, and in the stages that it starts from.
@@ -233,11 +222,7 @@ pub(crate) fn add_command(source: &Source<'_>, draft: &mut Draft) {
     let stage = instructions.rsplit(|one| one.name == "FROM").next();
     if let Some(command) = stage.and_then(last) {
         let program = command.rest.split_whitespace().next().unwrap_or_default();
-        if program.starts_with('/')
-            && !["/bin/", "/usr/bin/", "/app/"]
-                .iter()
-                .any(|known| program.starts_with(known))
-        {
+        if program.starts_with('/') && !["/bin/", "/usr/bin/", "/app/"].iter().any(|known| program.starts_with(known)) {
             draft.refuse(format!(
                 "{FILE}:{}: `{program}` exists only in the image: write a Procfile with a line such as `web: COMMAND`",
                 command.line
@@ -262,9 +247,7 @@ fn translate(
     match name.as_str() {
         _ if instruction.has_here_document => {
             draft.is_translated = false;
-            draft.notice(format!(
-                "{reason} has a here-document, which only the build of an image can use"
-            ));
+            draft.notice(format!("{reason} has a here-document, which only the build of an image can use"));
         }
         "ARG" | "ENV" => {
             for (variable, value) in variables(rest) {
@@ -277,10 +260,7 @@ fn translate(
         }
         "WORKDIR" => layout.change_dir(&known.expand(rest)),
         "RUN" => {
-            let is_python = draft
-                .language
-                .as_ref()
-                .is_some_and(|one| one.plugin == runtime::PYTHON);
+            let is_python = draft.language.as_ref().is_some_and(|one| one.plugin == runtime::PYTHON);
             let has_environment = || draft.prepare.iter().any(|known| known.text == ENVIRONMENT);
             let text = layout.rewrite_paths(&shell(rest));
             if is_python && text.contains("pip") && !has_environment() {
@@ -303,9 +283,7 @@ fn translate(
             draft.is_translated = false;
             draft.notice(format!( "{reason}: data written to {rest} is lost at the next deployment: let the program write below its own directory, and run `pm keep APP PATH`" ));
         }
-        "HEALTHCHECK" => draft.notice(format!(
-            "{reason}: write `health: {{path: …}}` in the manifest"
-        )),
+        "HEALTHCHECK" => draft.notice(format!("{reason}: write `health: {{path: …}}` in the manifest")),
         _ => {}
     }
 }
@@ -332,10 +310,7 @@ fn last(instructions: &[Instruction]) -> Option<Instruction> {
     let words = [entry, command].into_iter().flatten();
     let text: Vec<String> = words.map(|one| shell(&one.rest)).collect();
     let origin = command.or(entry)?;
-    Some(Instruction {
-        rest: text.join(" "),
-        ..origin.clone()
-    })
+    Some(Instruction { rest: text.join(" "), ..origin.clone() })
 }
 
 /// The volumes of a stage of a `Dockerfile`, by default the last, including those of the stages that it starts from.

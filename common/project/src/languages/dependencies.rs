@@ -56,11 +56,7 @@ impl Dependencies {
     pub(crate) fn python(source: &Source<'_>) -> Self {
         Self::of_python(
             source,
-            if source.follows(Rule::SkipOptionalPackages) {
-                without_optional
-            } else {
-                str::to_owned
-            },
+            if source.follows(Rule::SkipOptionalPackages) { without_optional } else { str::to_owned },
         )
     }
 
@@ -80,8 +76,7 @@ impl Dependencies {
         let requirement = pattern!(
             r#"(?m)(?:^[ \t]*|["'])([A-Za-z][\w.-]*)(?:\[([\w, -]*)\])?[ \t]*(?:[=~]=[ \t]*([\d.]+)|[<>=!;@#("'\r]|$)"#
         );
-        let mut files =
-            requirements_file(source).map_or_else(Vec::new, |top| included(source, top));
+        let mut files = requirements_file(source).map_or_else(Vec::new, |top| included(source, top));
         files.extend(["pyproject.toml", "Pipfile"].map(str::to_owned));
         for file in files {
             let mut text = source.text(&file).unwrap_or_default();
@@ -103,8 +98,7 @@ impl Dependencies {
     }
 
     fn from_json(source: &Source<'_>, file: &str, keys: &[&str]) -> Self {
-        let json: Value =
-            serde_json::from_str(&source.text(file).unwrap_or_default()).unwrap_or_default();
+        let json: Value = serde_json::from_str(&source.text(file).unwrap_or_default()).unwrap_or_default();
         let mut all = Self::default();
         let lists = keys.iter().filter_map(|key| json.get(key)?.as_object());
         for name in lists.flat_map(|list| list.keys()) {
@@ -117,10 +111,7 @@ impl Dependencies {
         let name = name.to_ascii_lowercase().replace('_', "-");
         self.0.entry(name).or_insert_with(|| Dependency {
             file: file.to_owned(),
-            version: version
-                .split('.')
-                .map_while(|number| number.parse().ok())
-                .collect(),
+            version: version.split('.').map_while(|number| number.parse().ok()).collect(),
         });
     }
 
@@ -161,9 +152,7 @@ pub(crate) fn included(source: &Source<'_>, top: &str) -> Vec<String> {
     let mut pending = vec![top.to_owned()];
     while let Some(file) = pending.pop() {
         let text = source.text(&file).unwrap_or_default();
-        let parent = file
-            .rsplit_once('/')
-            .map(|(parent, _)| format!("{parent}/"));
+        let parent = file.rsplit_once('/').map(|(parent, _)| format!("{parent}/"));
         files.push(file);
         let option = pattern!(r"^\s*(?:--requirement|--constraint|-r|-c)[= ]*(?:\./)?(\S+)");
         for other in text.lines().filter_map(|line| capture(option, line)) {

@@ -13,15 +13,9 @@ const GLOBAL: &str = "global.json";
 /// The file of the first web project, and the name of its assembly.
 fn detect<'a>(source: &Source<'a>) -> Option<(&'a str, String)> {
     source.paths.iter().find_map(|path| {
-        let name = [".csproj", ".fsproj"]
-            .iter()
-            .find_map(|ending| path.rsplit('/').next()?.strip_suffix(ending))?;
-        let text = source
-            .text(path)
-            .filter(|text| text.contains("Microsoft.NET.Sdk.Web"))?;
-        let assembly = text
-            .split_once("<AssemblyName>")
-            .and_then(|(_, rest)| rest.split('<').next());
+        let name = [".csproj", ".fsproj"].iter().find_map(|ending| path.rsplit('/').next()?.strip_suffix(ending))?;
+        let text = source.text(path).filter(|text| text.contains("Microsoft.NET.Sdk.Web"))?;
+        let assembly = text.split_once("<AssemblyName>").and_then(|(_, rest)| rest.split('<').next());
         Some((path.as_str(), assembly.unwrap_or(name).to_owned()))
     })
 }
@@ -38,10 +32,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let cache = "NUGET_PACKAGES=$XDG_CACHE_HOME/nuget";
     draft.prepare(format!("{cache} {publish}"), file);
     // It looks for its settings and static files in the working directory.
-    let run = format!(
-        "cd published && exec dotnet {} --urls http://0.0.0.0:$PORT",
-        quoted(&format!("{assembly}.dll"))
-    );
+    let run = format!("cd published && exec dotnet {} --urls http://0.0.0.0:$PORT", quoted(&format!("{assembly}.dll")));
     draft.serve(Program::Shell(run), file);
     true
 }

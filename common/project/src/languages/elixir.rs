@@ -21,10 +21,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     draft.set("MIX_ENV", "prod");
     if source.has("mix.lock") {
-        draft.prepare(
-            "mix local.hex --force && mix local.rebar --force && mix deps.get --only prod",
-            "mix.lock",
-        );
+        draft.prepare("mix local.hex --force && mix local.rebar --force && mix deps.get --only prod", "mix.lock");
     }
     draft.prepare("mix compile", FILE);
     if text.contains("\"assets.deploy\"") {
@@ -37,7 +34,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
             needs::generate(existing, ("SECRET_KEY_BASE", SECRET_LENGTH), FILE, draft);
             draft.set("PHX_HOST", "${{app.hostname}}");
         } else {
-            draft.notice("Phoenix needs a secret: unless it is already set, run `pm env set APP SECRET_KEY_BASE --generate`");
+            draft.notice(
+                "Phoenix needs a secret: unless it is already set, run `pm env set APP SECRET_KEY_BASE --generate`",
+            );
         }
         "phx.server"
     } else {

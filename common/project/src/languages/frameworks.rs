@@ -105,10 +105,8 @@ pub(crate) fn find(source: &Source<'_>, plugin: &str, packages: &Dependencies) -
     };
     let path_with = |path: &str, text: Option<&str>| {
         let (path, text) = (compile(path), text.map(compile));
-        let has_text = |file: &&String| {
-            text.as_ref()
-                .is_none_or(|text| text.is_match(&source.text(file).unwrap_or_default()))
-        };
+        let has_text =
+            |file: &&String| text.as_ref().is_none_or(|text| text.is_match(&source.text(file).unwrap_or_default()));
         let matching = source.find(|file| path.is_match(file)).filter(has_text);
         matching.min_by_key(|file| file.matches('/').count())
     };

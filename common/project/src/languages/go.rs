@@ -9,11 +9,7 @@ use crate::{Rule, Source};
 
 const FILE: &str = "go.mod";
 /// `go.mod` names the oldest version that is sufficient, so the newest one is used.
-const VERSION: VersionSource = VersionSource {
-    plugin: runtime::GO,
-    files: &[".go-version"],
-    numbers: 2,
-};
+const VERSION: VersionSource = VersionSource { plugin: runtime::GO, files: &[".go-version"], numbers: 2 };
 /// From this version on, Go downloads a newer one if a module needs that.
 const AUTO_TOOLCHAIN_SINCE: &str = "1.21";
 /// The usual names of the server in a project with several programs.
@@ -68,9 +64,10 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 
 /// The program at the top of a module, or else its only program, or else the program with a server's name.
 fn server<'a>(source: &Source<'a>, module: &'a str) -> Option<&'a str> {
-    let programs = source.paths.iter().filter(|path| {
-        path.ends_with(".go") && (source.read)(path).is_some_and(|text| is_program(&text))
-    });
+    let programs = source
+        .paths
+        .iter()
+        .filter(|path| path.ends_with(".go") && (source.read)(path).is_some_and(|text| is_program(&text)));
     let mut directories = Vec::from_iter(programs.map(|path| path.rsplit('/').nth(1)));
     directories.dedup();
     match directories.as_slice() {

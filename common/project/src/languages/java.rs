@@ -9,11 +9,7 @@ use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Program};
 use crate::{Rule, Source};
 
-const VERSION: VersionSource = VersionSource {
-    plugin: runtime::JAVA,
-    files: &[".java-version"],
-    numbers: 1,
-};
+const VERSION: VersionSource = VersionSource { plugin: runtime::JAVA, files: &[".java-version"], numbers: 1 };
 const GRADLE: [&str; 2] = ["build.gradle", "build.gradle.kts"];
 /// Heroku's file for the version of Java.
 const PROPERTIES: &str = "system.properties";
@@ -28,10 +24,8 @@ enum Build {
 
 /// The build of a Java project, and its build file or its main class.
 fn detect<'a>(source: &Source<'a>) -> Option<(Build, &'a str)> {
-    let is_main = |path: &&String| {
-        path.ends_with(".java")
-            && (source.read)(path).is_some_and(|text| text.contains("void main("))
-    };
+    let is_main =
+        |path: &&String| path.ends_with(".java") && (source.read)(path).is_some_and(|text| text.contains("void main("));
     if source.has("pom.xml") {
         Some((Build::Maven, "pom.xml"))
     } else if let Some(file) = gradle_file(source) {
@@ -74,9 +68,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     };
     let requested = requested_version(source, reason);
     // Gradle 9 needs Java 17.
-    let is_old = requested
-        .as_ref()
-        .is_some_and(|(version, _)| ["8", "11"].contains(&&**version));
+    let is_old = requested.as_ref().is_some_and(|(version, _)| ["8", "11"].contains(&&**version));
     draft.language = Some(VERSION.language(source, draft, requested, reason));
     for (program, tool) in [("mvn ", "maven"), ("gradle ", "gradle")] {
         if build.starts_with(program) {
@@ -100,8 +92,7 @@ fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
     let has_program = |path: &&String| {
         pattern!(r"^([\w-]+/)?build\.gradle(\.kts)?$").is_match(path)
             && source.text(path).is_some_and(|text| {
-                pattern!(r"(?m)springframework\.boot['\x22)]+( version \S+)?\s*$|\bmainClass")
-                    .is_match(&text)
+                pattern!(r"(?m)springframework\.boot['\x22)]+( version \S+)?\s*$|\bmainClass").is_match(&text)
             })
     };
     let programs = source.paths.iter().filter(has_program).map(String::as_str);
@@ -110,20 +101,14 @@ fn gradle_file<'a>(source: &Source<'a>) -> Option<&'a str> {
 
 /// The commands that build and run a Gradle project.
 fn gradle_commands(source: &Source<'_>, file: &str) -> (String, String) {
-    let gradle = if source.has("gradlew") {
-        "sh gradlew"
-    } else {
-        "gradle"
-    };
+    let gradle = if source.has("gradlew") { "sh gradlew" } else { "gradle" };
     let text = source.text(file).unwrap_or_default();
     let directory = file.trim_end_matches(|character| character != '/');
     let archive = format!("java $JAVA_OPTS -Dserver.port=$PORT -jar {directory}build/libs/*.jar");
     let (task, run) = if text.contains("springframework.boot") {
         // Spring's build creates a second archive that cannot be run.
         ("bootJar", archive)
-    } else if source.follows(Rule::Launchers)
-        && pattern!(r"(?m)^\s*application *\{").is_match(&text)
-    {
+    } else if source.follows(Rule::Launchers) && pattern!(r"(?m)^\s*application *\{").is_match(&text) {
         // Its archive has neither a main class nor the libraries.
         let script = format!("sh $(ls -d {directory}build/install/*/bin/* | head -n 1)");
         ("installDist", script)
@@ -142,10 +127,7 @@ fn version_of_build<'a>(source: &Source<'_>, file: &'a str) -> Option<Declared<'
     );
     let text = source.text(file)?;
     let version = capture(setting, &text)?;
-    let is_long_term = Tool::of_runtime(runtime::JAVA)?
-        .support
-        .iter()
-        .any(|(series, ..)| *series == version);
+    let is_long_term = Tool::of_runtime(runtime::JAVA)?.support.iter().any(|(series, ..)| *series == version);
     let operator = if is_long_term { "" } else { ">=" };
     Some((format!("{operator}{version}"), file))
 }
@@ -153,13 +135,9 @@ fn version_of_build<'a>(source: &Source<'_>, file: &'a str) -> Option<Declared<'
 /// The newest Java with long support that runs the project's own Gradle; none if the current one does.
 fn version_of_wrapper(source: &Source<'_>) -> Option<Declared<'static>> {
     const WRAPPER: &str = "gradle/wrapper/gradle-wrapper.properties";
-    let gradle = range::numbers(capture(
-        pattern!(r"/gradle-([\d.]+)-"),
-        &source.text(WRAPPER)?,
-    )?);
+    let gradle = range::numbers(capture(pattern!(r"/gradle-([\d.]+)-"), &source.text(WRAPPER)?)?);
     let mut limits = [([7, 3], "11"), ([8, 5], "17"), ([9, 1], "21")].into_iter();
-    let (_, java) =
-        limits.find(|(first_of_next, _)| gradle.as_slice() < first_of_next.as_slice())?;
+    let (_, java) = limits.find(|(first_of_next, _)| gradle.as_slice() < first_of_next.as_slice())?;
     Some((java.to_owned(), WRAPPER))
 }
 
@@ -170,8 +148,5 @@ fn class(source: &Source<'_>, path: &str) -> String {
     let name = file.strip_suffix(".java").unwrap_or(file);
     let mut lines = text.lines();
     let package = lines.find_map(|line| line.trim().strip_prefix("package ")?.strip_suffix(';'));
-    package.map_or_else(
-        || name.to_owned(),
-        |package| format!("{}.{name}", package.trim()),
-    )
+    package.map_or_else(|| name.to_owned(), |package| format!("{}.{name}", package.trim()))
 }

@@ -14,67 +14,48 @@ const APPLICATIONS_MAX: usize = 8;
 
 /// True for a directory with examples, tests or tools.
 pub(crate) fn is_aside(directory: &str) -> bool {
-    pattern!(r"(?i)(^|/)(examples?|demos?|e2e|tests?|playground|storybook|templates?|tooling)(/|$)")
-        .is_match(directory)
+    pattern!(r"(?i)(^|/)(examples?|demos?|e2e|tests?|playground|storybook|templates?|tooling)(/|$)").is_match(directory)
 }
 
 /// True for the name of a member that gets no requests.
 pub(crate) fn is_worker(name: &str) -> bool {
-    pattern!(r"(?i)(^|[-_])(workers?|queue|jobs?|cron|consumer|scheduler|bot)($|[-_])")
-        .is_match(name)
+    pattern!(r"(?i)(^|[-_])(workers?|queue|jobs?|cron|consumer|scheduler|bot)($|[-_])").is_match(name)
 }
 
 /// The name of the type for the application in a directory.
 pub(crate) fn type_name<'a>(source: &Source<'_>, directory: &'a str) -> &'a str {
-    source
-        .member
-        .map_or_else(|| directory.rsplit('/').next().unwrap_or_default(), |_| WEB)
+    source.member.map_or_else(|| directory.rsplit('/').next().unwrap_or_default(), |_| WEB)
 }
 
 /// Completes the draft of a workspace whose members have been added. `file` declares them.
-pub(crate) fn finish(
-    source: &Source<'_>,
-    file: &str,
-    applications: &BTreeSet<String>,
-    draft: &mut Draft,
-) {
+pub(crate) fn finish(source: &Source<'_>, file: &str, applications: &BTreeSet<String>, draft: &mut Draft) {
     if let Some(first) = applications.first()
         && applications.len() > APPLICATIONS_MAX
     {
         draft.refuse(format!("the workspace has more than {APPLICATIONS_MAX} applications: deploy each on its own, as in `pm deploy {first}`"));
     }
     if let Some(directory) = source.member {
-        draft.explain(
-            file,
-            format!("the whole workspace is uploaded, because {directory} needs it"),
-        );
+        draft.explain(file, format!("the whole workspace is uploaded, because {directory} needs it"));
     }
     address_server(draft);
     // Release commands run in the runtime of the first type, and a site has none.
-    draft.processes.sort_by_key(|process| {
-        (
-            matches!(process.program, Program::Files(_)),
-            process.name != WEB,
-            process.is_worker,
-        )
-    });
+    draft
+        .processes
+        .sort_by_key(|process| (matches!(process.program, Program::Files(_)), process.name != WEB, process.is_worker));
     draft.has_members = true;
 }
 
 /// Gives the variables for a server's address the URL of the member that is the server, instead of that of `web`.
 fn address_server(draft: &mut Draft) {
-    let is_server =
-        |process: &&Process| pattern!(r"^(api|server|backend)$").is_match(&process.name);
+    let is_server = |process: &&Process| pattern!(r"^(api|server|backend)$").is_match(&process.name);
     let Some(server) = draft.processes.iter().find(is_server) else {
         return;
     };
     let url = format!("${{{{types.{}.url}}}}", server.name);
     let names = pattern!(r"(^|_)(API|SERVER|BACKEND)_(BASE_)?URL$");
     // A site cannot check logins.
-    let has_site = draft
-        .processes
-        .iter()
-        .any(|process| process.name == WEB && matches!(process.program, Program::Files(_)));
+    let has_site =
+        draft.processes.iter().any(|process| process.name == WEB && matches!(process.program, Program::Files(_)));
     let mut changed = Vec::new();
     for (name, value) in &mut draft.env {
         if value.contains(URL) && (names.is_match(name) || name == "BETTER_AUTH_URL" && has_site) {
@@ -88,27 +69,16 @@ fn address_server(draft: &mut Draft) {
 }
 
 /// Calls `work` with the files of a member. It also sees the workspace's example of variables, unless it has its own.
-pub(crate) fn within<T>(
-    source: &Source<'_>,
-    directory: &str,
-    work: impl FnOnce(&Source<'_>) -> T,
-) -> T {
+pub(crate) fn within<T>(source: &Source<'_>, directory: &str, work: impl FnOnce(&Source<'_>) -> T) -> T {
     const EXAMPLE: &str = ".env.example";
     let prefix = format!("{directory}/");
-    let own = source
-        .paths
-        .range(prefix.clone()..)
-        .map_while(|path| path.strip_prefix(&prefix));
+    let own = source.paths.range(prefix.clone()..).map_while(|path| path.strip_prefix(&prefix));
     let mut paths: BTreeSet<String> = own.map(str::to_owned).collect();
     let is_shared = source.has(EXAMPLE) && paths.insert(EXAMPLE.to_owned());
     work(&Source {
         paths: &paths,
         read: &|path| {
-            (source.read)(&if is_shared && path == EXAMPLE {
-                path.to_owned()
-            } else {
-                format!("{prefix}{path}")
-            })
+            (source.read)(&if is_shared && path == EXAMPLE { path.to_owned() } else { format!("{prefix}{path}") })
         },
         has_entries: &|path| (source.has_entries)(&format!("{prefix}{path}")),
         ..*source
@@ -124,11 +94,7 @@ pub(crate) struct Patterns {
 impl Patterns {
     pub(crate) fn new(included: &[impl AsRef<str>], excluded: &[impl AsRef<str>]) -> Self {
         let compile = |glob: &str| {
-            let glob = regex::escape(
-                glob.trim_start_matches('!')
-                    .trim_start_matches("./")
-                    .trim_end_matches('/'),
-            );
+            let glob = regex::escape(glob.trim_start_matches('!').trim_start_matches("./").trim_end_matches('/'));
             let glob = glob
                 .replace(r"\*\*/", "(.+/)?")
                 .replace(r"/\*\*", "(/.+)?")
@@ -137,14 +103,8 @@ impl Patterns {
             Regex::new(&format!("^{glob}$")).ok()
         };
         Self {
-            included: included
-                .iter()
-                .filter_map(|glob| compile(glob.as_ref()))
-                .collect(),
-            excluded: excluded
-                .iter()
-                .filter_map(|glob| compile(glob.as_ref()))
-                .collect(),
+            included: included.iter().filter_map(|glob| compile(glob.as_ref())).collect(),
+            excluded: excluded.iter().filter_map(|glob| compile(glob.as_ref())).collect(),
         }
     }
 

@@ -24,16 +24,7 @@ pub(crate) const FILE: &str = "package.json";
 /// The scripts that start the application if there is no `start`.
 const STARTS: [&str; 4] = ["start:prod", "prod", "serve", "server"];
 /// Programs that need development dependencies of other names, such as their package or types.
-const NEED_DEV_PACKAGES: [&str; 8] = [
-    "tsc",
-    "ts-node",
-    "nest",
-    "babel-node",
-    "babel",
-    "sequelize",
-    "run-s",
-    "run-p",
-];
+const NEED_DEV_PACKAGES: [&str; 8] = ["tsc", "ts-node", "nest", "babel-node", "babel", "sequelize", "run-s", "run-p"];
 
 /// The most subdirectories whose JavaScript is built for another language's project.
 const NESTED_MAX: usize = 2;
@@ -52,9 +43,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let used = frameworks_of(source);
     add_own_build(source, draft, (&package, &used), &manager);
     if draft.has_no_processes() {
-        let has_scripts = ["start", "build"]
-            .iter()
-            .all(|name| script(&package, name).is_some());
+        let has_scripts = ["start", "build"].iter().all(|name| script(&package, name).is_some());
         if source.follows(Rule::Workspaces) && source.has("nx.json") && !has_scripts {
             draft.refuse(format!("nx.json: the targets of Nx are not read: add the scripts `build` and `start` to {FILE}, such as `nx build web` and the command that runs its result"));
         }
@@ -65,11 +54,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 }
 
 /// Adds Node.js, and the installation of the project's packages.
-pub(crate) fn add_runtime(
-    source: &Source<'_>,
-    draft: &mut Draft,
-    package: &Value,
-) -> PackageManager {
+pub(crate) fn add_runtime(source: &Source<'_>, draft: &mut Draft, package: &Value) -> PackageManager {
     draft.language = Some(version::language(source, draft, package));
     draft.set("NODE_ENV", "production");
     if source.follows(Rule::TolerantInstall) {
@@ -86,10 +71,7 @@ pub(crate) fn frameworks_of(source: &Source<'_>) -> Vec<Used> {
     used.retain(|used| {
         source.follows(Rule::Frameworks)
             || ["Next.js", "Nuxt", "SvelteKit"].contains(&used.framework.name)
-            || matches!(
-                used.framework.output,
-                Some(Output::SinglePage(..) | Output::Pages(..))
-            )
+            || matches!(used.framework.output, Some(Output::SinglePage(..) | Output::Pages(..)))
     });
     used
 }
@@ -120,33 +102,22 @@ pub(crate) fn add_start(source: &Source<'_>, draft: &mut Draft, package: &Value,
 }
 
 fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[Used]) -> Option<Start<'a>> {
-    let is_for_production = |name: &&str| {
-        script(package, name).is_some_and(|command| !frameworks::is_for_development(command))
-    };
-    let program = package.get("bin").and_then(|bin| {
-        bin.as_str()
-            .or_else(|| bin.as_object()?.values().next()?.as_str())
-    });
+    let is_for_production =
+        |name: &&str| script(package, name).is_some_and(|command| !frameworks::is_for_development(command));
+    let program =
+        package.get("bin").and_then(|bin| bin.as_str().or_else(|| bin.as_object()?.values().next()?.as_str()));
     let entry = package.get("main").and_then(Value::as_str).into_iter();
-    let entry = entry
-        .chain(["server.js", "index.js", "app.js"])
-        .chain(program);
-    let entry = entry
-        .map(|path| path.trim_start_matches("./"))
-        .find(|path| source.has(path));
+    let entry = entry.chain(["server.js", "index.js", "app.js"]).chain(program);
+    let entry = entry.map(|path| path.trim_start_matches("./")).find(|path| source.has(path));
     let start = script(package, "start").unwrap_or_default().trim();
     // `nest start` compiles the project again at each start.
     let compiles = start.starts_with("nest start") && script(package, "build").is_some();
     let is_replaced = source.follows(Rule::Frameworks)
-        && used
-            .iter()
-            .filter_map(|used| used.framework.replaces)
-            .any(|own| start.starts_with(own));
+        && used.iter().filter_map(|used| used.framework.replaces).any(|own| start.starts_with(own));
     // After a crash, nodemon waits for a file to change.
     let watched = capture(pattern!(r"^nodemon ([\w./-]+\.[cm]?js|\./bin/www)$"), start);
     let is_published = netlify::publish_dir(source).is_some();
-    let build_may_decide =
-        source.follows(Rule::BuildResults) && script(package, "build").is_some() && !is_published;
+    let build_may_decide = source.follows(Rule::BuildResults) && script(package, "build").is_some() && !is_published;
     if compiles && is_for_production(&"start:prod") {
         Some(Start::Script("npm run start:prod".to_owned()))
     } else if let Some(path) = watched
@@ -167,43 +138,29 @@ fn detect_start<'a>(source: &Source<'_>, package: &'a Value, used: &[Used]) -> O
     } else if !is_published && let Some(name) = STARTS.into_iter().find(is_for_production) {
         Some(Start::Script(format!("npm run {name}")))
     } else {
-        let is_alone = crate::application_directories(source).is_empty()
-            && !source.has(crate::containers::docker::FILE);
+        let is_alone =
+            crate::application_directories(source).is_empty() && !source.has(crate::containers::docker::FILE);
         (build_may_decide && is_alone).then_some(Start::BuildResult)
     }
 }
 
 /// True if the build may make a server as well as a site. Vite needs a page to make a site from.
 fn is_result_unknown(source: &Source<'_>, package: &Value, used: &[Used]) -> bool {
-    let has_page = source
-        .paths
-        .iter()
-        .any(|path| path.ends_with(".html") && !path.starts_with("public/"));
+    let has_page = source.paths.iter().any(|path| path.ends_with(".html") && !path.starts_with("public/"));
     let first = used.iter().find(|used| used.framework.output.is_some());
     first.is_some_and(|used| {
         used.framework.name == "Vite" && !has_page
-            || used.framework.name == "Angular"
-                && package.pointer("/dependencies/@angular~1ssr").is_some()
+            || used.framework.name == "Angular" && package.pointer("/dependencies/@angular~1ssr").is_some()
     })
 }
 
 /// Removes the packages that only the build needs, and adds the package manager if the application calls it.
-fn add_cleanup(
-    source: &Source<'_>,
-    draft: &mut Draft,
-    (package, used): (&Value, &[Used]),
-    manager: &PackageManager,
-) {
-    let commands = draft
-        .processes
-        .iter()
-        .filter_map(|process| match &process.program {
-            Program::Shell(command) => Some(command.as_str()),
-            Program::Image(_) | Program::Files(_) | Program::Pages(_) => None,
-        });
-    let commands: Vec<&str> = commands
-        .chain(draft.release.iter().map(|command| command.text.as_str()))
-        .collect();
+fn add_cleanup(source: &Source<'_>, draft: &mut Draft, (package, used): (&Value, &[Used]), manager: &PackageManager) {
+    let commands = draft.processes.iter().filter_map(|process| match &process.program {
+        Program::Shell(command) => Some(command.as_str()),
+        Program::Image(_) | Program::Files(_) | Program::Pages(_) => None,
+    });
+    let commands: Vec<&str> = commands.chain(draft.release.iter().map(|command| command.text.as_str())).collect();
     if commands.is_empty() {
         if !draft.has_no_processes() {
             draft.arrange("rm -rf node_modules", FILE);
@@ -211,15 +168,11 @@ fn add_cleanup(
         return;
     }
     // `pm run` needs the tools of these scripts too.
-    let for_database =
-        keys(package, "scripts").filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
+    let for_database = keys(package, "scripts").filter(|name| pattern!(r"migrat|seed|^db:").is_match(name));
     let called = script_words(package, commands.into_iter().chain(for_database).collect());
     let names = Vec::from_iter(keys(package, "devDependencies"));
     // Next.js compiles this file at each start.
-    let are_needed = names
-        .iter()
-        .chain(&NEED_DEV_PACKAGES)
-        .any(|name| called.contains(*name))
+    let are_needed = names.iter().chain(&NEED_DEV_PACKAGES).any(|name| called.contains(*name))
         || source.has("next.config.ts")
         || used.iter().any(|used| used.framework.migration.is_some());
     if let Some(prune) = manager.prune()
@@ -237,13 +190,9 @@ fn add_cleanup(
 pub(crate) fn add_manager(draft: &mut Draft, manager: &PackageManager) {
     if let Some(tool) = manager.npx_package() {
         let name = manager.name;
-        let link = format!(
-            "mkdir -p node_modules/.bin && ln -sf ../../.{name}/node_modules/.bin/{name} node_modules/.bin"
-        );
-        draft.arrange(
-            format!("npm install --prefix .{name} {tool} && {link}"),
-            FILE,
-        );
+        let link =
+            format!("mkdir -p node_modules/.bin && ln -sf ../../.{name}/node_modules/.bin/{name} node_modules/.bin");
+        draft.arrange(format!("npm install --prefix .{name} {tool} && {link}"), FILE);
     }
 }
 
@@ -255,9 +204,7 @@ pub(crate) fn script_words<'a>(package: &'a Value, mut commands: Vec<&'a str>) -
         for word in command.split(is_separator) {
             if words.insert(word.to_owned()) {
                 commands.extend(
-                    ["", "pre", "post"]
-                        .iter()
-                        .filter_map(|before| script(package, &format!("{before}{word}"))),
+                    ["", "pre", "post"].iter().filter_map(|before| script(package, &format!("{before}{word}"))),
                 );
             }
         }
@@ -297,8 +244,7 @@ fn add_site(source: &Source<'_>, draft: &mut Draft, site: &Site) {
         result::check_site(root, draft);
     }
     if site.is_spa {
-        let rule =
-            format!("[ -e {root}/_redirects ] || echo '/* /index.html 200' > {root}/_redirects");
+        let rule = format!("[ -e {root}/_redirects ] || echo '/* /index.html 200' > {root}/_redirects");
         draft.arrange(rule, FILE);
     }
     if !assets.is_empty() {
@@ -329,9 +275,7 @@ pub(crate) fn add_assets(source: &Source<'_>, draft: &mut Draft) {
 /// Adds the assets of a project without a script `build`: the packages for its `postinstall`, and the builds in
 /// subdirectories such as `frontend`. The results of those builds may be committed, so their failure only warns.
 pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
-    let usual = pattern!(
-        r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$"
-    );
+    let usual = pattern!(r"^([\w-]+/)?(frontend|client|ui|web|webapp|assets|static_src|theme|vue3?)/package\.json$");
     let root = package(source).and_then(Result::ok).unwrap_or_default();
     let has_own = script(&root, "build").is_some();
     // Without dependencies, the script only sets up tools for development.
@@ -339,15 +283,9 @@ pub(crate) fn add_other_assets(source: &Source<'_>, draft: &mut Draft) {
     if installs && !has_own && source.follows(Rule::Postinstall) {
         add_packages(source, draft);
     }
-    let files = source
-        .paths
-        .iter()
-        .filter(|path| !has_own && usual.is_match(path) && !path.starts_with("docs/"));
+    let files = source.paths.iter().filter(|path| !has_own && usual.is_match(path) && !path.starts_with("docs/"));
     let directories = files.filter_map(|file| file.strip_suffix(FILE)?.strip_suffix('/'));
-    for directory in directories
-        .filter(|directory| !members::is_aside(directory))
-        .take(NESTED_MAX)
-    {
+    for directory in directories.filter(|directory| !members::is_aside(directory)).take(NESTED_MAX) {
         let mut own = Draft::new(&draft.name);
         members::within(source, directory, |source| add_assets(source, &mut own));
         draft.add_optional_build(directory, own);
@@ -365,10 +303,7 @@ pub(crate) fn add_packages(source: &Source<'_>, draft: &mut Draft) {
 
 fn package(source: &Source<'_>) -> Option<Result<Value, String>> {
     let package = serde_json::from_str(&source.text(FILE)?);
-    Some(
-        package
-            .map_err(|error| format!("{FILE}:{}: this is not valid JSON: {error}", error.line())),
-    )
+    Some(package.map_err(|error| format!("{FILE}:{}: this is not valid JSON: {error}", error.line())))
 }
 
 pub(crate) fn script<'a>(package: &'a Value, name: &str) -> Option<&'a str> {
@@ -406,16 +341,9 @@ pub(crate) fn add_own_build(
     (package, used): (&Value, &[Used]),
     manager: &PackageManager,
 ) {
-    let used = if source.follows(Rule::Frameworks) {
-        used
-    } else {
-        &[]
-    };
+    let used = if source.follows(Rule::Frameworks) { used } else { &[] };
     for Used { framework, file } in used {
-        match framework
-            .setup
-            .map(|setup| draft.with_package_manager(setup))
-        {
+        match framework.setup.map(|setup| draft.with_package_manager(setup)) {
             // The plan has the name of its entry.
             Some(setup) if setup.contains(';') => draft.arrange(setup, file),
             Some(setup) => draft.prepare(setup, file),
@@ -423,12 +351,8 @@ pub(crate) fn add_own_build(
         }
     }
     // These programs refuse to start without the file.
-    let scripts = package
-        .get("scripts")
-        .map(Value::to_string)
-        .unwrap_or_default();
-    if source.follows(Rule::TolerantInstall)
-        && pattern!(r"--env-file[= ](\./)?\.env[ \x22]|env-cmd").is_match(&scripts)
+    let scripts = package.get("scripts").map(Value::to_string).unwrap_or_default();
+    if source.follows(Rule::TolerantInstall) && pattern!(r"--env-file[= ](\./)?\.env[ \x22]|env-cmd").is_match(&scripts)
     {
         draft.prepare("touch .env", FILE);
     }
@@ -454,47 +378,32 @@ fn built_site(source: &Source<'_>, package: &Value, used: &[Used]) -> Option<Sit
         Output::SinglePage(root, assets) => Some((root, assets)),
         Output::Server(_) | Output::Pages(..) => None,
     });
-    let has_program = package
-        .get("main")
-        .and_then(Value::as_str)
-        .is_some_and(|main| source.has(main))
-        || source.has("server.js");
+    let has_program =
+        package.get("main").and_then(Value::as_str).is_some_and(|main| source.has(main)) || source.has("server.js");
     // A generator may be there only for the project's documentation.
     let is_main_tool = |command: &str| {
         let program = command.split(' ').next().unwrap_or_default();
-        script(package, "build").is_some_and(|build| build.contains(program))
-            || (spa_tool.is_none() && !has_program)
+        script(package, "build").is_some_and(|build| build.contains(program)) || (spa_tool.is_none() && !has_program)
     };
     if let Some(Output::Pages(root, assets, build)) =
         outputs().find(|output| matches!(output, Output::Pages(.., build) if is_main_tool(build)))
     {
         // VitePress is often in a directory, which its command names.
-        let scripts = ["build", "docs:build"]
-            .into_iter()
-            .filter_map(|name| script(package, name));
-        let mut named = scripts
-            .filter_map(|command| command.split_once("vitepress build ")?.1.split(' ').next());
-        let directory = named
-            .next()
-            .filter(|name| build.starts_with("vitepress") && !name.starts_with('-'));
-        let directory = directory
-            .map(|name| format!("{}/", name.trim_end_matches('/')))
-            .unwrap_or_default();
+        let scripts = ["build", "docs:build"].into_iter().filter_map(|name| script(package, name));
+        let mut named = scripts.filter_map(|command| command.split_once("vitepress build ")?.1.split(' ').next());
+        let directory = named.next().filter(|name| build.starts_with("vitepress") && !name.starts_with('-'));
+        let directory = directory.map(|name| format!("{}/", name.trim_end_matches('/'))).unwrap_or_default();
         return Some(Site {
             root: published.unwrap_or_else(|| format!("{directory}{root}")),
             assets,
             is_spa: false,
-            build: script(package, "build")
-                .is_none()
-                .then(|| format!("npx {build} {directory}").trim_end().to_owned()),
+            build: script(package, "build").is_none().then(|| format!("npx {build} {directory}").trim_end().to_owned()),
         });
     }
     let (root, assets) = spa_tool?;
     let angular = || angular_root(&source.text("angular.json")?);
     Some(Site {
-        root: published
-            .or_else(angular)
-            .unwrap_or_else(|| root.to_owned()),
+        root: published.or_else(angular).unwrap_or_else(|| root.to_owned()),
         assets,
         is_spa: true,
         build: None,
@@ -506,15 +415,9 @@ fn angular_root(text: &str) -> Option<String> {
     let workspace: Value = serde_json::from_str(text).ok()?;
     let (name, project) = workspace.get("projects")?.as_object()?.iter().next()?;
     let build = project.get("architect")?.get("build")?;
-    let path = build
-        .get("options")
-        .and_then(|options| options.get("outputPath"));
+    let path = build.get("options").and_then(|options| options.get("outputPath"));
     let path = path.and_then(|path| path.as_str().or_else(|| path.get("base")?.as_str()));
     let path = path.map_or_else(|| format!("dist/{name}"), str::to_owned);
     let has_server = build.get("builder")?.as_str()?.ends_with(":application");
-    Some(if has_server {
-        format!("{path}/browser")
-    } else {
-        path
-    })
+    Some(if has_server { format!("{path}/browser") } else { path })
 }

@@ -15,11 +15,7 @@ use crate::plan::draft::{Draft, Language, Program};
 use crate::{Rule, Source};
 
 const FILE: &str = "composer.json";
-const VERSION: VersionSource = VersionSource {
-    plugin: runtime::PHP,
-    files: &[".php-version"],
-    numbers: 2,
-};
+const VERSION: VersionSource = VersionSource { plugin: runtime::PHP, files: &[".php-version"], numbers: 2 };
 /// The public directories of frameworks, the most specific first.
 const ROOTS: [(&str, &str); 6] = [
     ("public/index.php", "public"),
@@ -39,10 +35,7 @@ const PACKAGES: [(&str, &[&str]); 4] = [
     ("sqlite3", &["pdo_sqlite"]),
     ("mysql", &["pdo_mysql", "mysqli", "mysqlnd"]),
     ("pgsql", &["pdo_pgsql"]),
-    (
-        "xml",
-        &["dom", "simplexml", "xmlreader", "xmlwriter", "xsl"],
-    ),
+    ("xml", &["dom", "simplexml", "xmlreader", "xmlwriter", "xsl"]),
 ];
 
 /// The extensions that every PHP of Debian has.
@@ -122,19 +115,15 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 
 /// True if Composer's packages are deployed with the project.
 fn has_committed_packages(source: &Source<'_>) -> bool {
-    let is_ignored = source.text(".gitignore").is_some_and(|text| {
-        text.lines()
-            .any(|line| line.trim().trim_matches(['/', '*']) == "vendor")
-    });
+    let is_ignored = source
+        .text(".gitignore")
+        .is_some_and(|text| text.lines().any(|line| line.trim().trim_matches(['/', '*']) == "vendor"));
     !is_ignored && (source.read)("vendor/autoload.php").is_some() && !source.has(".pmignore")
 }
 
 /// Adds a project that consists of one page, such as Adminer.
 pub(crate) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
-    let mut pages = source.paths.iter().filter(|path| {
-        path.rsplit_once('.')
-            .is_some_and(|(_, ending)| ending == "php")
-    });
+    let mut pages = source.paths.iter().filter(|path| path.rsplit_once('.').is_some_and(|(_, ending)| ending == "php"));
     if let (Some(page), None) = (pages.next(), pages.next())
         && source.paths.len() <= SINGLE_PAGE_FILES_MAX
         && !page.contains('/')
@@ -150,17 +139,9 @@ pub(crate) fn add_single_page(source: &Source<'_>, draft: &mut Draft) {
 fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'static>> {
     let range = |pointer| composer.pointer(pointer)?.as_str().map(str::to_owned);
     // The packages were chosen for this version. Without it, any that the project allows will do.
-    let platform = if source.runtimes.is_empty() {
-        None
-    } else {
-        range("/config/platform/php")
-    };
-    let allowed =
-        range("/require/php").or_else(|| Some(format!("^{}", range("/config/platform/php")?)));
-    let range = platform
-        .into_iter()
-        .chain(allowed)
-        .map(|range| (range, FILE));
+    let platform = if source.runtimes.is_empty() { None } else { range("/config/platform/php") };
+    let allowed = range("/require/php").or_else(|| Some(format!("^{}", range("/config/platform/php")?)));
+    let range = platform.into_iter().chain(allowed).map(|range| (range, FILE));
     VERSION.declared(source, range)
 }
 
@@ -169,20 +150,12 @@ fn declared_versions(source: &Source<'_>, composer: &Value) -> Vec<Declared<'sta
 fn language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &str) -> Language {
     let declared = declared_versions(source, composer);
     let with_toolchain = Tool::of_runtime(runtime::PHP).and_then(|tool| {
-        let has_extension = |name: &String| {
-            BUILT_IN.split(' ').any(|known| known == name)
-                || tool.packages.contains(&package_of(name))
-        };
+        let has_extension =
+            |name: &String| BUILT_IN.split(' ').any(|known| known == name) || tool.packages.contains(&package_of(name));
         let is_available = |(text, _): &&Declared<'_>| {
             let is_range = text.contains(['^', '~', '<', '>']);
-            let wanted = if is_range {
-                None
-            } else {
-                significant_part(text, 2)
-            };
-            FETCHED_SERIES
-                .iter()
-                .any(|series| tool.allows(wanted.as_ref().unwrap_or(text), series))
+            let wanted = if is_range { None } else { significant_part(text, 2) };
+            FETCHED_SERIES.iter().any(|series| tool.allows(wanted.as_ref().unwrap_or(text), series))
         };
         let first = declared.iter().find(is_available);
         let is_possible = extensions(source, composer).iter().all(has_extension)
@@ -195,9 +168,7 @@ fn language(source: &Source<'_>, draft: &mut Draft, composer: &Value, reason: &s
 
 /// The name of Debian's package with an extension, without `php-`.
 fn package_of(extension: &str) -> &str {
-    let package = PACKAGES
-        .iter()
-        .find(|(_, extensions)| extensions.contains(&extension));
+    let package = PACKAGES.iter().find(|(_, extensions)| extensions.contains(&extension));
     package.map_or(extension, |(package, _)| package)
 }
 
@@ -209,22 +180,15 @@ fn extensions(source: &Source<'_>, composer: &Value) -> Vec<String> {
         .chain(wordpress::extension(source))
         .filter(|name| {
             let is_replaced = lock.contains(&format!("polyfill-{name}"))
-                || composer
-                    .pointer(&format!("/config/platform/ext-{name}"))
-                    .is_some();
-            !is_replaced
-                && name
-                    .chars()
-                    .all(|character| character.is_ascii_alphanumeric() || character == '_')
+                || composer.pointer(&format!("/config/platform/ext-{name}")).is_some();
+            !is_replaced && name.chars().all(|character| character.is_ascii_alphanumeric() || character == '_')
         });
     names.map(str::to_ascii_lowercase).collect()
 }
 
 /// Makes the build stop at once if PHP lacks extensions, and name their packages on Debian and Ubuntu.
 fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
-    let pairs = extensions(source, composer)
-        .into_iter()
-        .map(|name| format!("{name}:php-{}", package_of(&name)));
+    let pairs = extensions(source, composer).into_iter().map(|name| format!("{name}:php-{}", package_of(&name)));
     let pairs = pairs.collect::<Vec<_>>().join(" ");
     if !pairs.is_empty() {
         let find = format!(
@@ -233,11 +197,7 @@ fn check_extensions(source: &Source<'_>, draft: &mut Draft, composer: &Value) {
         let advice = "echo 'PHP lacks extensions on this node: it needs apt install' $missing >&2";
         draft.arrange(
             format!("missing=$({find}); [ -z \"$missing\" ] || {{ {advice}; exit 1; }}"),
-            if source.has(FILE) {
-                FILE
-            } else {
-                wordpress::SAMPLE
-            },
+            if source.has(FILE) { FILE } else { wordpress::SAMPLE },
         );
     }
 }

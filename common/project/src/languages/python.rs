@@ -14,20 +14,14 @@ use crate::{Rule, Source, toml_text};
 
 pub(crate) use server::flask_application;
 
-const VERSION: VersionSource = VersionSource {
-    plugin: runtime::PYTHON,
-    files: &[".python-version", "runtime.txt"],
-    numbers: 2,
-};
+const VERSION: VersionSource =
+    VersionSource { plugin: runtime::PYTHON, files: &[".python-version", "runtime.txt"], numbers: 2 };
 /// The command that installs the packages of `uv.lock`.
 pub(crate) const UV_SYNC: &str = ".venv/bin/pip install uv && .venv/bin/uv sync --frozen --no-dev";
 /// Files that only Python projects have, and the commands that install their packages.
 const PACKAGES: [(&str, &str); 6] = [
     ("uv.lock", UV_SYNC),
-    (
-        "requirements.txt",
-        ".venv/bin/pip install -r requirements.txt",
-    ),
+    ("requirements.txt", ".venv/bin/pip install -r requirements.txt"),
     (
         "Pipfile.lock",
         "python -m venv /tmp/pipenv && /tmp/pipenv/bin/pip install pipenv && VIRTUAL_ENV=$PWD/.venv /tmp/pipenv/bin/pipenv sync",
@@ -56,8 +50,7 @@ struct Facts {
 fn detect(source: &Source<'_>) -> Option<Facts> {
     (is_project(source) && source.member.is_none()).then(|| Facts {
         packages: packages(source),
-        is_django: source.has("manage.py")
-            && (!source.follows(Rule::Frameworks) || server::django(source).is_some()),
+        is_django: source.has("manage.py") && (!source.follows(Rule::Frameworks) || server::django(source).is_some()),
     })
 }
 
@@ -67,10 +60,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
     add_language(source, draft);
-    let server = draft
-        .has_no_processes()
-        .then(|| server::find(source))
-        .flatten();
+    let server = draft.has_no_processes().then(|| server::find(source)).flatten();
     if source.has("bin/pre_compile") {
         draft.prepare("bash bin/pre_compile", "bin/pre_compile");
     }
@@ -124,10 +114,7 @@ fn add_django_steps(source: &Source<'_>, draft: &mut Draft) {
     if let Some(path) = settings_with(source, "DB_HOST")
         && !source.follows(Rule::Needs)
         && settings_with(source, "DATABASE_URL").is_none()
-        && draft
-            .databases
-            .iter()
-            .all(|database| !database.env.contains_key("DB_HOST"))
+        && draft.databases.iter().all(|database| !database.env.contains_key("DB_HOST"))
     {
         draft.notice(format!(
             "{path} reads DB_HOST, not DATABASE_URL: to use a database of the cluster, run `pm init`, and give its service `env: {{DB_HOST: \"{{hostname}}\", …}}`"
@@ -141,7 +128,11 @@ fn add_django_steps(source: &Source<'_>, draft: &mut Draft) {
         && !source.has("bin/post_compile")
     {
         // These may be settings that production does not use.
-        draft.script("python manage.py compress --force || echo 'could not compress: pages that need that will fail'", path, "`python manage.py compress`");
+        draft.script(
+            "python manage.py compress --force || echo 'could not compress: pages that need that will fail'",
+            path,
+            "`python manage.py compress`",
+        );
     }
 }
 
@@ -155,18 +146,14 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
     let usual = PACKAGES.into_iter().find(|(file, _)| source.has(file));
     let is_locked = usual.is_some_and(|(file, _)| file.ends_with(".lock"));
     let is_application = || {
-        source
-            .text("pyproject.toml")
-            .is_some_and(|text| text.contains("[project]") && !text.contains("[build-system]"))
+        source.text("pyproject.toml").is_some_and(|text| text.contains("[project]") && !text.contains("[build-system]"))
     };
     match requirements_file(source) {
         // uv would download the exact version in `.python-version`.
         _ if source.has("uv.lock") && source.follows(Rule::TolerantInstall) => {
             usual.map(|(file, install)| (file, format!("{install} --python .venv")))
         }
-        _ if !is_locked && source.has(PDM.0) && source.toolchains.is_some() => {
-            Some((PDM.0, PDM.1.to_owned()))
-        }
+        _ if !is_locked && source.has(PDM.0) && source.toolchains.is_some() => Some((PDM.0, PDM.1.to_owned())),
         _ if is_locked || !source.follows(Rule::TolerantInstall) => {
             usual.map(|(file, install)| (file, install.to_owned()))
         }
@@ -177,8 +164,7 @@ fn packages(source: &Source<'_>) -> Option<(&'static str, String)> {
         // pip would try to build a package from it.
         None if is_application() => Some((
             "pyproject.toml",
-            ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml"
-                .to_owned(),
+            ".venv/bin/pip install uv && .venv/bin/uv pip install --python .venv -r pyproject.toml".to_owned(),
         )),
         None => usual.map(|(file, install)| (file, install.to_owned())),
     }
@@ -194,18 +180,13 @@ fn cached_install(source: &Source<'_>, file: &str, commands: &str) -> String {
     if is_package {
         return commands.to_owned();
     }
-    let files: Vec<String> = included(source, file)
-        .iter()
-        .map(|file| quoted(file))
-        .collect();
+    let files: Vec<String> = included(source, file).iter().map(|file| quoted(file)).collect();
     format!("cached .venv {} -- bash -c '{commands}'", files.join(" "))
 }
 
 /// The version of Python in the file that describes the project.
 fn declared_version(source: &Source<'_>) -> Option<(String, &'static str)> {
-    let project = source
-        .text("pyproject.toml")
-        .and_then(|text| required_version(&text));
+    let project = source.text("pyproject.toml").and_then(|text| required_version(&text));
     project.map(|range| (range, "pyproject.toml")).or_else(|| {
         source.toolchains?;
         let series = toml_text(&source.text("Pipfile")?, &["requires", "python_version"])?;
@@ -218,9 +199,7 @@ fn required_version(project: &str) -> Option<String> {
     let mut lines = project.lines();
     let range = lines.find_map(|line| {
         let (name, value) = line.split_once('=')?;
-        ["requires-python", "python"]
-            .contains(&name.trim())
-            .then_some(value)
+        ["requires-python", "python"].contains(&name.trim()).then_some(value)
     })?;
     let without_comment = range.split('#').next()?.trim();
     Some(without_comment.trim_matches(['"', '\'']).to_owned())
@@ -228,10 +207,7 @@ fn required_version(project: &str) -> Option<String> {
 
 /// The Django settings file that contains this text outside comments.
 pub(crate) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a str> {
-    let mut settings = source
-        .paths
-        .iter()
-        .filter(|path| path.contains("settings") && path.ends_with(".py"));
+    let mut settings = source.paths.iter().filter(|path| path.contains("settings") && path.ends_with(".py"));
     let found = settings.find(|path| {
         let text = (source.read)(path).unwrap_or_default();
         let mut lines = text.lines().map(str::trim_start);
@@ -242,11 +218,8 @@ pub(crate) fn settings_with<'a>(source: &Source<'a>, wanted: &str) -> Option<&'a
 
 fn names_package(source: &Source<'_>, name: &str) -> bool {
     if source.follows(Rule::TolerantInstall) {
-        let is_installed =
-            |found: &Dependency| found.file != "pyproject.toml" && found.file != "Pipfile";
-        return Dependencies::python(source)
-            .get(name)
-            .is_some_and(is_installed);
+        let is_installed = |found: &Dependency| found.file != "pyproject.toml" && found.file != "Pipfile";
+        return Dependencies::python(source).get(name).is_some_and(is_installed);
     }
     let mut files = PACKAGES.iter().filter_map(|(file, _)| source.text(file));
     files.any(|text| text.to_ascii_lowercase().contains(name))

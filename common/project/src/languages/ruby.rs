@@ -13,11 +13,7 @@ const FILE: &str = "Gemfile";
 const LOCK: &str = "Gemfile.lock";
 /// The prefix that skips an installation while the gems stay the same.
 const CACHE: &str = "cached vendor/bundle Gemfile.lock Gemfile -- ";
-const VERSION: VersionSource = VersionSource {
-    plugin: runtime::RUBY,
-    files: &[".ruby-version"],
-    numbers: 2,
-};
+const VERSION: VersionSource = VersionSource { plugin: runtime::RUBY, files: &[".ruby-version"], numbers: 2 };
 
 /// Files that may be a Sinatra program, which has its own server.
 const PROGRAMS: [&str; 4] = ["app.rb", "main.rb", "server.rb", "web.rb"];
@@ -31,7 +27,8 @@ const ENV: [(&str, &str); 6] = [
 ];
 
 /// Removes the version from the build's copy of the Gemfile and its lock. Bundler would refuse the nearest release.
-const ACCEPT_ANY_PATCH: &str = r"sed -i -E '/^\s*ruby(\(| +[^ =])/d; /^RUBY VERSION/,+2d' $(ls Gemfile Gemfile.lock 2> /dev/null || true)";
+const ACCEPT_ANY_PATCH: &str =
+    r"sed -i -E '/^\s*ruby(\(| +[^ =])/d; /^RUBY VERSION/,+2d' $(ls Gemfile Gemfile.lock 2> /dev/null || true)";
 
 /// The facts about a Ruby project.
 struct Facts {

@@ -12,9 +12,7 @@ const TOOLCHAIN_FILES: [&str; 2] = ["rust-toolchain.toml", "rust-toolchain"];
 /// The program that a `Cargo.toml` runs by default; none if it has no package.
 fn detect_program(text: &str) -> Option<String> {
     let package = toml_text(text, &["package", "name"])?;
-    toml_text(text, &["package", "default-run"])
-        .or_else(|| toml_text(text, &["bin", "name"]))
-        .or(Some(package))
+    toml_text(text, &["package", "default-run"]).or_else(|| toml_text(text, &["bin", "name"])).or(Some(package))
 }
 
 /// Adds a Rust project; returns false for other projects.
@@ -23,7 +21,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         return false;
     };
     let Some(program) = detect_program(&text) else {
-        draft.refuse(format!("{FILE} has no `[package]`: for a workspace, write a manifest that runs `cargo build --release`"));
+        draft.refuse(format!(
+            "{FILE} has no `[package]`: for a workspace, write a manifest that runs `cargo build --release`"
+        ));
         return true;
     };
     let channel = TOOLCHAIN_FILES.into_iter().find_map(|file| {
@@ -34,11 +34,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     if !toolchain::add(source, draft, "rust", (declared, FILE)) {
         draft.require("cargo", "apt install cargo", FILE);
     }
-    let locked = if source.has("Cargo.lock") {
-        " --locked"
-    } else {
-        ""
-    };
+    let locked = if source.has("Cargo.lock") { " --locked" } else { "" };
     let build = format!(
         "CARGO_HOME=$XDG_CACHE_HOME/cargo cargo install{locked} --path . --root . --target-dir $XDG_CACHE_HOME/target"
     );

@@ -9,12 +9,7 @@ use crate::platforms::netlify::{NETLIFY, publish_dir};
 use crate::{Source, toml_text};
 
 const MKDOCS: [&str; 2] = ["mkdocs.yml", "mkdocs.yaml"];
-const HUGO: [&str; 4] = [
-    "hugo.toml",
-    "hugo.yaml",
-    "hugo.json",
-    "config/_default/hugo.toml",
-];
+const HUGO: [&str; 4] = ["hugo.toml", "hugo.yaml", "hugo.json", "config/_default/hugo.toml"];
 
 /// The alternative to the configuration of a web server.
 pub(crate) const SITES: &str = "use `_redirects` and `_headers` for the special rules of a site";
@@ -53,12 +48,8 @@ pub(crate) fn add_built(source: &Source<'_>, draft: &mut Draft) {
     if draft.has_no_processes()
         && let Some((file, text)) = source.first_text(&MKDOCS)
     {
-        draft
-            .language
-            .take_if(|language| language.plugin != runtime::PYTHON);
-        draft
-            .language
-            .get_or_insert_with(|| Language::latest(runtime::PYTHON, file));
+        draft.language.take_if(|language| language.plugin != runtime::PYTHON);
+        draft.language.get_or_insert_with(|| Language::latest(runtime::PYTHON, file));
         let packages = if source.has("docs/requirements.txt") {
             "-r docs/requirements.txt"
         } else if text.contains("material") {
@@ -66,11 +57,11 @@ pub(crate) fn add_built(source: &Source<'_>, draft: &mut Draft) {
         } else {
             "mkdocs"
         };
-        draft.arrange(format!("[ -e .venv/bin/mkdocs ] || {{ python -m venv .venv && .venv/bin/pip install {packages}; }}"), file);
-        draft.prepare(
-            ".venv/bin/mkdocs build --site-dir site && rm -r .venv",
+        draft.arrange(
+            format!("[ -e .venv/bin/mkdocs ] || {{ python -m venv .venv && .venv/bin/pip install {packages}; }}"),
             file,
         );
+        draft.prepare(".venv/bin/mkdocs build --site-dir site && rm -r .venv", file);
         draft.serve(Program::Files("site".to_owned()), file);
     }
     if draft.has_no_processes()
@@ -86,7 +77,9 @@ pub(crate) fn add_built(source: &Source<'_>, draft: &mut Draft) {
     }
     if netlify.is_some() {
         draft.used.insert(NETLIFY.to_owned());
-        draft.notice(format!("{NETLIFY} is not read, except for the directory and the command of a static site: {SITES}"));
+        draft.notice(format!(
+            "{NETLIFY} is not read, except for the directory and the command of a static site: {SITES}"
+        ));
     }
 }
 

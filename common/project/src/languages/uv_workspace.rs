@@ -16,8 +16,7 @@ const FILE: &str = "pyproject.toml";
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     // `uv init` leaves a `main.py` at the top, which needs no server's package.
     let has_own_server = || server::find(source).is_some_and(|server| !server.package.is_empty());
-    let is_wanted =
-        source.member.is_some() || draft.has_no_processes() && source.follows(Rule::Workspaces);
+    let is_wanted = source.member.is_some() || draft.has_no_processes() && source.follows(Rule::Workspaces);
     let Some(workspace) = is_wanted.then(|| Workspace::find(source)).flatten() else {
         return false;
     };
@@ -26,11 +25,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     }
     python::add_language(source, draft);
     let mut commands = format!("python -m venv .venv && {UV_SYNC} --all-packages --python .venv");
-    for package in workspace
-        .servers
-        .iter()
-        .filter(|package| !package.is_empty())
-    {
+    for package in workspace.servers.iter().filter(|package| !package.is_empty()) {
         commands = format!("{commands} && .venv/bin/pip install {package}");
     }
     draft.prepare(commands, "uv.lock");
@@ -40,34 +35,20 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 }
 
 /// True if a member uses others, so that it cannot be installed on its own.
-pub(crate) fn uses_members(
-    paths: &BTreeSet<String>,
-    read: &dyn Fn(&str) -> Option<String>,
-    directory: &str,
-) -> bool {
+pub(crate) fn uses_members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>, directory: &str) -> bool {
     let text = read(&format!("{directory}/{FILE}")).unwrap_or_default();
     pattern!(r"\bworkspace *= *true").is_match(&text)
-        && directories(paths, read)
-            .iter()
-            .any(|member| member == directory)
+        && directories(paths, read).iter().any(|member| member == directory)
 }
 
 /// The directories of the members.
 fn directories(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
-    let text = paths
-        .contains("uv.lock")
-        .then(|| read(FILE))
-        .flatten()
-        .unwrap_or_default();
+    let text = paths.contains("uv.lock").then(|| read(FILE)).flatten().unwrap_or_default();
     let list = |key| crate::toml_list(&text, &["tool", "uv", "workspace", key]);
     let (included, excluded) = (list("members"), list("exclude"));
     let patterns = Patterns::new(&included, &excluded);
-    let all = paths
-        .iter()
-        .filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'));
-    all.filter(|directory| patterns.matches(directory))
-        .map(str::to_owned)
-        .collect()
+    let all = paths.iter().filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'));
+    all.filter(|directory| patterns.matches(directory)).map(str::to_owned).collect()
 }
 
 /// The applications of a workspace whose top has no program.
@@ -80,17 +61,10 @@ struct Workspace {
 impl Workspace {
     /// Finds the applications; none if there are none.
     fn find(source: &Source<'_>) -> Option<Self> {
-        let mut workspace = Self {
-            applications: BTreeSet::new(),
-            servers: BTreeSet::new(),
-        };
+        let mut workspace = Self { applications: BTreeSet::new(), servers: BTreeSet::new() };
         for directory in directories(source.paths, source.read) {
-            let is_wanted = source.member.map_or_else(
-                || !members::is_aside(&directory),
-                |member| member == directory,
-            );
-            let found =
-                is_wanted.then(|| within(source, &directory, |source| program(source, &directory)));
+            let is_wanted = source.member.map_or_else(|| !members::is_aside(&directory), |member| member == directory);
+            let found = is_wanted.then(|| within(source, &directory, |source| program(source, &directory)));
             if let Some(server) = found.flatten() {
                 workspace.servers.insert(server.package);
                 workspace.applications.insert(directory);
@@ -106,15 +80,11 @@ impl Workspace {
             own.prefix = format!("{directory}/");
             own.language.clone_from(&draft.language);
             within(source, directory, |source| {
-                let processes = program(source, directory).map(|server| {
-                    Process::new("web", Program::Shell(server.command), &server.reason)
-                });
+                let processes = program(source, directory)
+                    .map(|server| Process::new("web", Program::Shell(server.command), &server.reason));
                 own.processes.extend(processes);
                 if source.has("manage.py") {
-                    own.release.push(Command::new(
-                        "python manage.py migrate --noinput",
-                        "manage.py",
-                    ));
+                    own.release.push(Command::new("python manage.py migrate --noinput", "manage.py"));
                 }
                 needs::add(source, &mut own);
             });
@@ -135,20 +105,12 @@ fn is_worker(directory: &str) -> bool {
 /// The program of a member: its web server, or the first script of a worker.
 fn program(source: &Source<'_>, directory: &str) -> Option<server::WebServer> {
     let text = source.text(FILE).unwrap_or_default();
-    let script = capture(
-        pattern!(r#"(?m)^\[project\.scripts\]\s+"?([\w.-]+)"? *="#),
-        &text,
-    );
+    let script = capture(pattern!(r#"(?m)^\[project\.scripts\]\s+"?([\w.-]+)"? *="#), &text);
     if let Some(script) = script
         && is_worker(directory)
     {
-        return Some(server::WebServer {
-            command: quoted(script),
-            package: "",
-            reason: FILE.to_owned(),
-        });
+        return Some(server::WebServer { command: quoted(script), package: "", reason: FILE.to_owned() });
     }
     // A library may have a `main.py` too.
-    server::find(source)
-        .filter(|server| !server.command.starts_with("python ") || is_worker(directory))
+    server::find(source).filter(|server| !server.command.starts_with("python ") || is_worker(directory))
 }

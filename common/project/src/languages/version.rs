@@ -84,9 +84,7 @@ impl VersionSource {
         declared::warn_if_ignored(source, self.name(), self.files, draft);
         let declared = declared.or_else(|| Some((self.tested_version(source)?, DOCKERFILE)));
         // The runtime's own version only counts if the toolchain cannot be fetched.
-        let fallback = declared
-            .as_ref()
-            .and_then(|(requested, _)| self.best_match(requested, &self.offered(source)));
+        let fallback = declared.as_ref().and_then(|(requested, _)| self.best_match(requested, &self.offered(source)));
         let version = fallback.unwrap_or_else(|| runtime::LATEST.to_owned());
         toolchain::add(source, draft, self.name(), (declared, reason))
             .then(|| Language::new(self.plugin, version, reason))
@@ -104,19 +102,11 @@ impl VersionSource {
 
     /// The complete versions on the nodes, the newest first.
     fn offered(&self, source: &Source<'_>) -> Vec<Vec<u32>> {
-        let offered = source
-            .runtimes
-            .iter()
-            .filter(|runtime| runtime.plugin == self.plugin);
-        let offered: BTreeSet<Vec<u32>> = offered
-            .map(|runtime| range::numbers(&runtime.version))
-            .collect();
+        let offered = source.runtimes.iter().filter(|runtime| runtime.plugin == self.plugin);
+        let offered: BTreeSet<Vec<u32>> = offered.map(|runtime| range::numbers(&runtime.version)).collect();
         // The list also has every abbreviation.
-        let is_complete = |version: &&Vec<u32>| {
-            !offered
-                .iter()
-                .any(|other| other.starts_with(version) && other != *version)
-        };
+        let is_complete =
+            |version: &&Vec<u32>| !offered.iter().any(|other| other.starts_with(version) && other != *version);
         offered.iter().rev().filter(is_complete).cloned().collect()
     }
 
@@ -166,7 +156,9 @@ impl VersionSource {
         for (requested, file) in candidates {
             if let Some(version) = self.best_match(requested, &installed) {
                 if requested != first {
-                    draft.notice(format!("{first_file} asks for {name} {first}, which no node has; {file} allows {version}"));
+                    draft.notice(format!(
+                        "{first_file} asks for {name} {first}, which no node has; {file} allows {version}"
+                    ));
                 }
                 return Language::new(self.plugin, version, file);
             }
@@ -174,8 +166,7 @@ impl VersionSource {
         if let Some(version) = self.fetchable(source, first) {
             return Language::new(self.plugin, version, first_file);
         }
-        let wanted =
-            significant_part(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
+        let wanted = significant_part(first, self.numbers).unwrap_or_else(|| runtime::LATEST.to_owned());
         let command = match common::software::add_command(&[self.plugin]) {
             Some(command) if has.is_empty() => {
                 format!("{command}, or for another version than the distribution's, ")
@@ -197,21 +188,11 @@ impl VersionSource {
 
     /// The newest version that a range names and allows, if the cluster's builds can fetch it.
     fn fetchable(&self, source: &Source<'_>, requested: &str) -> Option<String> {
-        let parts =
-            requested.split(|character: char| !character.is_ascii_digit() && character != '.');
-        let named = parts.map(|word| {
-            range::numbers(word)
-                .into_iter()
-                .take(self.numbers)
-                .collect::<Vec<u32>>()
-        });
+        let parts = requested.split(|character: char| !character.is_ascii_digit() && character != '.');
+        let named = parts.map(|word| range::numbers(word).into_iter().take(self.numbers).collect::<Vec<u32>>());
         // A download has the newest patch release.
         let allowed = named.filter(|version| {
-            range::allows(
-                requested,
-                Tilde::SameMinor,
-                &[version.as_slice(), &[u32::MAX; 2]].concat(),
-            )
+            range::allows(requested, Tilde::SameMinor, &[version.as_slice(), &[u32::MAX; 2]].concat())
         });
         let version = self.series(requested);
         let version = version.or_else(|| allowed.max().map(|version| dotted(&version)))?;
@@ -219,36 +200,22 @@ impl VersionSource {
             return Some(version);
         }
         let tool = FetchableLanguage::find(self.plugin, &version)?.fetched_with;
-        source
-            .runtimes
-            .iter()
-            .any(|runtime| runtime.plugin == tool)
-            .then_some(version)
+        source.runtimes.iter().any(|runtime| runtime.plugin == tool).then_some(version)
     }
 
     /// The newest of the `installed` versions that is allowed, as short as possible, so that updates count too. Failing
     /// that, another patch release of the same version will do.
     fn best_match(&self, requested: &str, installed: &[Vec<u32>]) -> Option<String> {
-        let tilde = if self.plugin == runtime::PHP {
-            Tilde::LastMayGrow
-        } else {
-            Tilde::SameMinor
-        };
+        let tilde = if self.plugin == runtime::PHP { Tilde::LastMayGrow } else { Tilde::SameMinor };
         let is_range = requested.starts_with(|first: char| !first.is_ascii_alphabetic())
             || significant_part(requested, self.numbers).is_none();
-        let allowed = installed
-            .iter()
-            .find(|version| is_range && range::allows(requested, tilde, version));
+        let allowed = installed.iter().find(|version| is_range && range::allows(requested, tilde, version));
         let Some(allowed) = allowed else {
             let prefix = range::numbers(&self.series(requested)?);
-            return installed
-                .iter()
-                .any(|version| version.starts_with(&prefix))
-                .then(|| dotted(&prefix));
+            return installed.iter().any(|version| version.starts_with(&prefix)).then(|| dotted(&prefix));
         };
         let short = allowed.get(..self.numbers).unwrap_or(allowed);
-        let is_newest =
-            installed.iter().find(|version| version.starts_with(short)) == Some(allowed);
+        let is_newest = installed.iter().find(|version| version.starts_with(short)) == Some(allowed);
         Some(dotted(if is_newest { short } else { allowed }))
     }
 }
@@ -263,50 +230,28 @@ pub(crate) fn significant_part(requested: &str, numbers: usize) -> Option<String
     let first_digit = lower.find(|character: char| character.is_ascii_digit())?;
     let (first_digit, lower) = lower.split_at_checked(first_digit)?;
     let parts: Vec<&str> = lower.split(['.', '-', '+', '_']).collect();
-    let parts = parts
-        .into_iter()
-        .take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit()));
+    let parts = parts.into_iter().take_while(|part| part.bytes().all(|byte| byte.is_ascii_digit()));
     let parts: Vec<&str> = parts.filter(|part| !part.is_empty()).collect();
     let first = parts.first()?;
     if first_digit.contains('>') {
         // `>=3.10,<4` means any 3. Without an upper limit, any version will do.
-        let end = upper
-            .trim()
-            .strip_prefix('<')?
-            .trim_start_matches('=')
-            .trim();
+        let end = upper.trim().strip_prefix('<')?.trim_start_matches('=').trim();
         let next = first.parse::<u32>().ok()?.checked_add(1)?.to_string();
         let is_next = end.split('.').next() == Some(&next);
-        let rest = end
-            .split('.')
-            .skip(1)
-            .all(|part| part.chars().all(|character| character == '0'));
+        let rest = end.split('.').skip(1).all(|part| part.chars().all(|character| character == '0'));
         return (is_next && rest).then(|| (*first).to_owned());
     }
     if !upper.trim().is_empty() || first_digit.contains('<') {
         return None;
     }
-    let numbers = if first_digit.contains('^') {
-        1
-    } else {
-        numbers
-    };
-    Some(
-        parts
-            .into_iter()
-            .take(numbers)
-            .collect::<Vec<_>>()
-            .join("."),
-    )
+    let numbers = if first_digit.contains('^') { 1 } else { numbers };
+    Some(parts.into_iter().take(numbers).collect::<Vec<_>>().join("."))
 }
 
 /// True if the newest version will do.
 fn is_any(requested: &str) -> bool {
     let requested = requested.trim();
-    let is_named = [
-        "", "*", "x", "latest", "lts", "lts/*", "node", "stable", "system",
-    ]
-    .contains(&requested);
+    let is_named = ["", "*", "x", "latest", "lts", "lts/*", "node", "stable", "system"].contains(&requested);
     is_named || (requested.starts_with('>') && !requested.contains('<'))
 }
 
@@ -333,11 +278,7 @@ mod tests {
             ("*", 1, None),
             ("", 1, None),
         ] {
-            assert_eq!(
-                significant_part(requested, numbers).as_deref(),
-                expected,
-                "{requested}"
-            );
+            assert_eq!(significant_part(requested, numbers).as_deref(), expected, "{requested}");
         }
     }
 }

@@ -31,9 +31,7 @@ type Members = BTreeMap<String, Member>;
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
     let package = parse(source.text(FILE));
     let is_open = source.member.is_some()
-        || source.follows(Rule::Workspaces)
-            && draft.has_no_processes()
-            && !is_application_itself(source, &package);
+        || source.follows(Rule::Workspaces) && draft.has_no_processes() && !is_application_itself(source, &package);
     if is_open && let Some(Err(fault)) = source.text(PNPM).map(|text| parse_foreign(&text)) {
         draft.leave_out(format!("{PNPM}:{}: {}", fault.line, fault.message));
     }
@@ -47,17 +45,11 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
 }
 
 /// True if a directory is a member of the workspace with these files, and cannot be installed without it.
-pub fn needs_workspace(
-    paths: &BTreeSet<String>,
-    read: &dyn Fn(&str) -> Option<String>,
-    directory: &str,
-) -> bool {
+pub fn needs_workspace(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>, directory: &str) -> bool {
     let all = members(paths, read);
     let is_local = |(name, version): (&String, &Value)| {
         let version = version.as_str().unwrap_or_default();
-        version.starts_with("workspace:")
-            || version.starts_with("catalog:")
-            || version == "*" && all.contains_key(name)
+        version.starts_with("workspace:") || version.starts_with("catalog:") || version == "*" && all.contains_key(name)
     };
     let member = all.values().find(|member| member.directory == directory);
     (member.is_some_and(|member| dependencies(&member.package).any(is_local))
@@ -67,20 +59,16 @@ pub fn needs_workspace(
 
 /// True if the top has a server or a site, or starts one member. The others are its parts then.
 fn is_application_itself(source: &Source<'_>, package: &Value) -> bool {
-    let starts_all = pattern!(
-        r"\b(turbo|nx|lerna|concurrently)\b| (-r|--recursive|--workspaces|-ws|workspaces)\b"
-    );
-    let has_output = frameworks_of(source)
-        .iter()
-        .any(|used| used.framework.output.is_some());
-    script(package, "start")
-        .is_some_and(|start| !starts_all.is_match(start) || start.contains("--filter"))
+    let starts_all = pattern!(r"\b(turbo|nx|lerna|concurrently)\b| (-r|--recursive|--workspaces|-ws|workspaces)\b");
+    let has_output = frameworks_of(source).iter().any(|used| used.framework.output.is_some());
+    script(package, "start").is_some_and(|start| !starts_all.is_match(start) || start.contains("--filter"))
         || has_output && !source.has_below("apps/")
 }
 
 /// True for a script that runs those of members.
 fn runs_members(command: &str) -> bool {
-    pattern!(r"\b(turbo|nx|lerna|concurrently)\b| (-r|--recursive|--filter|-F|--workspaces?|-ws?|workspaces?)\b").is_match(command)
+    pattern!(r"\b(turbo|nx|lerna|concurrently)\b| (-r|--recursive|--filter|-F|--workspaces?|-ws?|workspaces?)\b")
+        .is_match(command)
 }
 
 /// The applications of a workspace, and the members that they use. Each comes after those that it uses.
@@ -94,51 +82,31 @@ impl Workspace {
     /// Finds the applications; none if there are none.
     fn find(source: &Source<'_>) -> Option<Self> {
         let mut all = members(source.paths, source.read);
-        let used: BTreeSet<&str> = all
-            .values()
-            .flat_map(|member| dependencies(&member.package))
-            .map(|(name, _)| name.as_str())
-            .collect();
+        let used: BTreeSet<&str> =
+            all.values().flat_map(|member| dependencies(&member.package)).map(|(name, _)| name.as_str()).collect();
         let chosen = all.iter().filter(|(_, member)| {
-            source.member.map_or_else(
-                || member.is_application(source, &used),
-                |directory| member.directory == directory,
-            )
+            source
+                .member
+                .map_or_else(|| member.is_application(source, &used), |directory| member.directory == directory)
         });
-        let (names, applications): (Vec<String>, BTreeSet<String>) = chosen
-            .map(|(name, member)| (name.clone(), member.directory.clone()))
-            .unzip();
+        let (names, applications): (Vec<String>, BTreeSet<String>) =
+            chosen.map(|(name, member)| (name.clone(), member.directory.clone())).unzip();
         let mut members = Vec::new();
         for name in &names {
             take_with_dependencies(name, &mut all, &mut members);
         }
-        (!members.is_empty()).then_some(Self {
-            members,
-            applications,
-        })
+        (!members.is_empty()).then_some(Self { members, applications })
     }
 
     /// Adds the builds, the types and the needs of the members.
-    fn add(
-        &self,
-        source: &Source<'_>,
-        package: &Value,
-        manager: &PackageManager,
-        draft: &mut Draft,
-    ) {
+    fn add(&self, source: &Source<'_>, package: &Value, manager: &PackageManager, draft: &mut Draft) {
         for member in &self.members {
-            let name = self
-                .applications
-                .contains(&member.directory)
-                .then(|| members::type_name(source, &member.directory));
-            let own = within(source, &member.directory, |source| {
-                member.draft(source, name, manager, draft)
-            });
+            let name =
+                self.applications.contains(&member.directory).then(|| members::type_name(source, &member.directory));
+            let own = within(source, &member.directory, |source| member.draft(source, name, manager, draft));
             draft.add_member(&member.directory, own);
         }
-        if source.member.is_none()
-            && script(package, "build").is_some_and(|build| !runs_members(build))
-        {
+        if source.member.is_none() && script(package, "build").is_some_and(|build| !runs_members(build)) {
             draft.prepare(manager.command("run build"), FILE);
         }
         members::finish(source, FILE, &self.applications, draft);
@@ -152,24 +120,17 @@ impl Member {
 
     /// True if it has a server or a site. `used` has the packages on which any member depends.
     fn is_application(&self, source: &Source<'_>, used: &BTreeSet<&str>) -> bool {
-        let is_for_devices = dependencies(&self.package)
-            .any(|(name, _)| ["react-native", "electron"].contains(&name.as_str()));
-        let has_start = script(&self.package, "start")
-            .is_some_and(|start| !is_for_development(start) && !start.contains("watch"));
-        let is_used = self
-            .package
-            .get("name")
-            .and_then(Value::as_str)
-            .is_some_and(|name| used.contains(name));
+        let is_for_devices =
+            dependencies(&self.package).any(|(name, _)| ["react-native", "electron"].contains(&name.as_str()));
+        let has_start =
+            script(&self.package, "start").is_some_and(|start| !is_for_development(start) && !start.contains("watch"));
+        let is_used = self.package.get("name").and_then(Value::as_str).is_some_and(|name| used.contains(name));
         let is_library = is_used
-            || pattern!(r"^(packages|libs)/").is_match(&self.directory)
-                && self.package.get("exports").is_some();
+            || pattern!(r"^(packages|libs)/").is_match(&self.directory) && self.package.get("exports").is_some();
         let is_among_applications = pattern!(r"^(apps|services)/").is_match(&self.directory);
         let has_output = || {
             within(source, &self.directory, |source| {
-                let has_framework = frameworks_of(source)
-                    .iter()
-                    .any(|used| used.framework.output.is_some());
+                let has_framework = frameworks_of(source).iter().any(|used| used.framework.output.is_some());
                 let mut draft = Draft::new("");
                 add_start(source, &mut draft, &self.package, &frameworks_of(source));
                 !draft.has_no_processes() && (is_among_applications || has_framework && !is_library)
@@ -181,13 +142,7 @@ impl Member {
     }
 
     /// Its draft. An application has the name of its type.
-    fn draft(
-        &self,
-        source: &Source<'_>,
-        name: Option<&str>,
-        manager: &PackageManager,
-        whole: &Draft,
-    ) -> Draft {
+    fn draft(&self, source: &Source<'_>, name: Option<&str>, manager: &PackageManager, whole: &Draft) -> Draft {
         let mut draft = Draft::new(&whole.name);
         draft.language.clone_from(&whole.language);
         draft.package_manager = whole.package_manager;
@@ -195,17 +150,14 @@ impl Member {
         add_own_build(source, &mut draft, (&self.package, &used), manager);
         let Some(name) = name else {
             // A library may have the database and its migrations. Its needs are those of a worker.
-            draft
-                .processes
-                .push(Process::new("library", Program::Shell(String::new()), FILE));
+            draft.processes.push(Process::new("library", Program::Shell(String::new()), FILE));
             needs::add(source, &mut draft);
             draft.processes.clear();
             return draft;
         };
         add_start(source, &mut draft, &self.package, &used);
         if source.has(crate::platforms::procfile::FILE) {
-            draft
-                .notice("a member's Procfile is not read: put its command into the script `start`");
+            draft.notice("a member's Procfile is not read: put its command into the script `start`");
         }
         if draft.has_no_processes() {
             draft.warn("no file says which program to run: add a script `start`".to_owned());
@@ -231,26 +183,12 @@ fn take_with_dependencies(name: &str, all: &mut Members, ordered: &mut Vec<Membe
 
 fn members(paths: &BTreeSet<String>, read: &dyn Fn(&str) -> Option<String>) -> Members {
     let patterns = patterns(read);
-    let directories = paths
-        .iter()
-        .filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'));
-    let members = directories
-        .filter(|directory| patterns.matches(directory))
-        .map(|directory| {
-            let package = parse(read(&format!("{directory}/{FILE}")));
-            let name = package
-                .get("name")
-                .and_then(Value::as_str)
-                .unwrap_or(directory)
-                .to_owned();
-            (
-                name,
-                Member {
-                    directory: directory.to_owned(),
-                    package,
-                },
-            )
-        });
+    let directories = paths.iter().filter_map(|path| path.strip_suffix(FILE)?.strip_suffix('/'));
+    let members = directories.filter(|directory| patterns.matches(directory)).map(|directory| {
+        let package = parse(read(&format!("{directory}/{FILE}")));
+        let name = package.get("name").and_then(Value::as_str).unwrap_or(directory).to_owned();
+        (name, Member { directory: directory.to_owned(), package })
+    });
     members.collect()
 }
 
@@ -260,28 +198,15 @@ fn parse(package: Option<String>) -> Value {
 
 fn dependencies(package: &Value) -> impl Iterator<Item = (&String, &Value)> {
     let lists = ["dependencies", "devDependencies"].into_iter();
-    lists
-        .filter_map(|key| package.get(key)?.as_object())
-        .flatten()
+    lists.filter_map(|key| package.get(key)?.as_object()).flatten()
 }
 
 fn patterns(read: &dyn Fn(&str) -> Option<String>) -> Patterns {
     let package = parse(read(FILE));
-    let listed = package
-        .pointer("/workspaces/packages")
-        .or_else(|| package.get("workspaces"));
-    let listed = listed
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
+    let listed = package.pointer("/workspaces/packages").or_else(|| package.get("workspaces"));
+    let listed = listed.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
     let pnpm = read(PNPM).and_then(|text| parse_foreign(&text).ok());
-    let of_pnpm = pnpm
-        .iter()
-        .flat_map(|(root, _)| root.one_or_more("packages"))
-        .filter_map(|node| node.text());
-    let (excluded, included): (Vec<&str>, Vec<&str>) = listed
-        .chain(of_pnpm)
-        .partition(|glob| glob.starts_with('!'));
+    let of_pnpm = pnpm.iter().flat_map(|(root, _)| root.one_or_more("packages")).filter_map(|node| node.text());
+    let (excluded, included): (Vec<&str>, Vec<&str>) = listed.chain(of_pnpm).partition(|glob| glob.starts_with('!'));
     Patterns::new(&included, &excluded)
 }

@@ -47,9 +47,7 @@ impl Code {
         let wanted = match plugin {
             runtime::PYTHON => pattern!(r"\.py$"),
             runtime::NODE => {
-                pattern!(
-                    r"\.([cm]?[jt]sx?|svelte|vue|astro|prisma)$|^bin/www$|config/(config|database)\.json$"
-                )
+                pattern!(r"\.([cm]?[jt]sx?|svelte|vue|astro|prisma)$|^bin/www$|config/(config|database)\.json$")
             }
             runtime::RUBY => pattern!(r"\.rb$|^config/database\.yml$"),
             runtime::PHP => pattern!(r"\.php$"),
@@ -59,14 +57,10 @@ impl Code {
             r"(^|/)(tests?|__tests__|e2e|cypress|spec|docs?|examples?|static|staticfiles|assets|dist|build|coverage|site-packages|migrations)/|^(public/.*js$|client/|frontend/)|[._](test|spec|d|min|example|sample)\.\w+$|(^|/)(test_|conftest|playwright|vitest|jest)[^/]*$"
         );
         let paths = source.paths.iter();
-        let mut paths: Vec<&String> = paths
-            .filter(|path| wanted.is_match(path) && !unwanted.is_match(path))
-            .collect();
+        let mut paths: Vec<&String> = paths.filter(|path| wanted.is_match(path) && !unwanted.is_match(path)).collect();
         paths.sort_by_key(|path| path.matches('/').count());
         let mut left = TOTAL_MAX_BYTES;
-        let texts = paths
-            .into_iter()
-            .filter_map(|path| Some((path, source.text(path)?)));
+        let texts = paths.into_iter().filter_map(|path| Some((path, source.text(path)?)));
         let texts = texts.map_while(|(path, text)| {
             left = left.checked_sub(text.len())?;
             Some((path, text))
@@ -93,23 +87,18 @@ impl File {
         } else {
             pattern!(r"(?ms)^[ \t]*/\*.*?\*/")
         };
-        let text = blocks.replace_all(text, |found: &Captures<'_>| {
-            "\n".repeat(found[0].matches('\n').count())
-        });
+        let text = blocks.replace_all(text, |found: &Captures<'_>| "\n".repeat(found[0].matches('\n').count()));
         let is_code = |line: &&str| {
             let start = line.trim_start();
             line.len() <= LINE_MAX_BYTES && !start.starts_with('#') && !start.starts_with("//")
         };
-        let lines = text
-            .lines()
-            .map(|line| Some(line).filter(is_code).unwrap_or_default());
+        let lines = text.lines().map(|line| Some(line).filter(is_code).unwrap_or_default());
         let text: String = lines.flat_map(|line| [line, "\n"]).collect();
         Self {
             path: path.to_owned(),
             line_ends: text.match_indices('\n').map(|(at, _)| at).collect(),
             text,
-            is_loaded: pattern!(r"^(\w+/){0,2}(settings|config|wsgi|asgi|app|main|database)\.py$")
-                .is_match(path),
+            is_loaded: pattern!(r"^(\w+/){0,2}(settings|config|wsgi|asgi|app|main|database)\.py$").is_match(path),
         }
     }
 
@@ -148,11 +137,7 @@ impl<'a> Match<'a> {
         let start = self.groups.get_match().start();
         let (_, rest) = self.file.text.split_at(start);
         let end = rest.find('\n').unwrap_or_default();
-        self.file
-            .text
-            .split_at(start.saturating_add(end))
-            .0
-            .rsplit('\n')
+        self.file.text.split_at(start.saturating_add(end)).0.rsplit('\n')
     }
 
     /// True if this Python code runs whenever its file is loaded: it is in no function, condition or `try`.
@@ -161,9 +146,7 @@ impl<'a> Match<'a> {
         let mut depth = usize::MAX;
         let lines = self.lines_up().take(BLOCK_MAX_LINES);
         // A signature can end in a line of its own.
-        for line in
-            lines.filter(|line| !matches!(line.trim_start().chars().next(), None | Some(')')))
-        {
+        for line in lines.filter(|line| !matches!(line.trim_start().chars().next(), None | Some(')'))) {
             let indent = line.len().saturating_sub(line.trim_start().len());
             if indent < depth && branch.is_match(line) {
                 return false;
@@ -183,8 +166,8 @@ pub(crate) fn expression<'a>(text: &'a str, ends: &[char]) -> &'a str {
     let mut depth = 0_u32;
     let mut characters = text.char_indices().take(LINE_MAX_BYTES).peekable();
     while let Some((at, character)) = characters.next() {
-        let is_end = (depth == 0 && (ends.contains(&character) || ")]}".contains(character)))
-            || characters.peek().is_none();
+        let is_end =
+            (depth == 0 && (ends.contains(&character) || ")]}".contains(character))) || characters.peek().is_none();
         match character {
             _ if is_end => return text.split_at(at).0,
             '(' | '[' | '{' => depth = depth.saturating_add(1),

@@ -66,18 +66,12 @@ pub(super) fn add(
     draft: &mut Draft,
 ) -> Storage {
     let sql = sql_product(survey, variables, django);
-    let others = OTHERS
-        .iter()
-        .filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
+    let others =
+        OTHERS.iter().filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
     let mut storage = Storage::Files;
     for (index, (product, reason)) in sql.clone().into_iter().chain(others).enumerate() {
         let is_sql = sql.is_some() && index == 0;
-        let mut env = templates(
-            survey,
-            variables,
-            product,
-            index == 0 && product.plugin != REDIS,
-        );
+        let mut env = templates(survey, variables, product, index == 0 && product.plugin != REDIS);
         env.retain(|name, _| !is_taken(survey, name, variables, draft));
         let addresses: Vec<(&String, &Variable)> = env
             .iter()
@@ -91,26 +85,18 @@ pub(super) fn add(
             continue;
         }
         // An example can be older than the code.
-        let has_code = addresses
-            .iter()
-            .any(|(_, variable)| !variable.line.is_empty());
+        let has_code = addresses.iter().any(|(_, variable)| !variable.line.is_empty());
         let is_adapted = is_sql && environments::find(survey, draft).is_some();
         let is_read = has_code || is_adapted || is_sql && add_implicit(survey, django, &mut env);
         let is_doubtful = addresses.is_empty() || survey.packages.has("sqlite3|better-sqlite3");
         let has_service = survey.existing.services.contains_key(product.plugin);
-        let is_declared = draft
-            .databases
-            .iter()
-            .any(|database| database.plugin == product.plugin && database.is_used);
+        let is_declared = draft.databases.iter().any(|database| database.plugin == product.plugin && database.is_used);
         let is_open = survey.source.follows(Rule::CheckedDatabases) && !has_service && !is_declared;
         let gap = if !is_read && !report_fixed_address(survey, product, draft) && is_doubtful {
             Some("no variable is known to lead to it".to_owned())
         } else if is_open && is_omitted(product, &addresses, draft) {
             Some("the compose file does not use one".to_owned())
-        } else if is_open
-            && !is_adapted
-            && !django.is_some_and(|settings| is_sql && settings.is_adaptable)
-        {
+        } else if is_open && !is_adapted && !django.is_some_and(|settings| is_sql && settings.is_adaptable) {
             connection::complete(survey, product, &mut env);
             connection::gap(survey, product, (variables, &env))
         } else {
@@ -157,32 +143,24 @@ fn is_taken(survey: &Survey<'_>, name: &str, variables: &Variables, draft: &mut 
 /// True if the project's compose service runs without a kind of database.
 fn is_omitted(product: &Product, addresses: &[(&String, &Variable)], draft: &Draft) -> bool {
     draft.open_variables.as_ref().is_some_and(|open| {
-        let is_wanted =
-            |(name, read): &(&String, &Variable)| read.is_required || open.contains(name);
+        let is_wanted = |(name, read): &(&String, &Variable)| read.is_required || open.contains(name);
         let is_listed = draft.databases.iter().any(|db| db.plugin == product.plugin);
         !is_listed && !addresses.iter().any(is_wanted)
     })
 }
 
 /// Adds a variable for the port if a project reads only the host. A managed server does not have the usual port.
-fn add_port(
-    product: &Product,
-    env: &mut BTreeMap<String, String>,
-    reason: &str,
-    draft: &mut Draft,
-) {
+fn add_port(product: &Product, env: &mut BTreeMap<String, String>, reason: &str, draft: &mut Draft) {
     let has = |part: &str| env.values().any(|template| template.contains(part));
     if !has("{hostname}") || has("{port}") || has("{url}") {
         return;
     }
     // The drivers for PostgreSQL read it themselves.
-    let name = if product.plugin == POSTGRES {
-        "PGPORT"
-    } else {
-        "DB_PORT"
-    };
+    let name = if product.plugin == POSTGRES { "PGPORT" } else { "DB_PORT" };
     if product.plugin == MYSQL {
-        draft.warn(format!("{reason}: the application reads no port for its MySQL, which is not on 3306: let it read {name}"));
+        draft.warn(format!(
+            "{reason}: the application reads no port for its MySQL, which is not on 3306: let it read {name}"
+        ));
     }
     env.insert(name.to_owned(), "{port}".to_owned());
 }
@@ -190,19 +168,13 @@ fn add_port(
 /// True if the user or the code has the address of a server that is not the cluster's.
 fn is_external(survey: &Survey<'_>, product: &Product, addresses: &[(&String, &Variable)]) -> bool {
     let is_set = |name: &str| survey.existing.variables.contains_key(name);
-    let has_server = |(name, variable): &(&String, &Variable)| {
-        is_set(name) || variable.default.as_deref().is_some_and(is_remote)
-    };
+    let has_server =
+        |(name, variable): &(&String, &Variable)| is_set(name) || variable.default.as_deref().is_some_and(is_remote);
     let own = compile(product.words);
-    let mut urls = survey
-        .code
-        .matches(pattern!(r#"['"`](([\w+]+)://[^'"`\s]+)"#));
-    let is_in_code = addresses.is_empty()
-        && urls.any(|url| own.is_match(url.group(2)) && is_remote(url.group(1)));
+    let mut urls = survey.code.matches(pattern!(r#"['"`](([\w+]+)://[^'"`\s]+)"#));
+    let is_in_code = addresses.is_empty() && urls.any(|url| own.is_match(url.group(2)) && is_remote(url.group(1)));
     !survey.existing.services.contains_key(product.plugin)
-        && (is_in_code
-            || addresses.iter().any(has_server)
-            || default_variables(product.plugin).any(is_set))
+        && (is_in_code || addresses.iter().any(has_server) || default_variables(product.plugin).any(is_set))
 }
 
 /// The SQL server that a project uses, and the file that shows it. With several drivers, its settings decide.
@@ -211,63 +183,38 @@ fn sql_product(
     variables: &Variables,
     django: Option<&Settings>,
 ) -> Option<(&'static Product, String)> {
-    let named = |text: &str| {
-        SQL.iter()
-            .find(|product| compile(product.words).is_match(text))
-    };
+    let named = |text: &str| SQL.iter().find(|product| compile(product.words).is_match(text));
     // These tools have one kind of database, which the project states.
-    let stated = survey.code.find(pattern!(
-        r#"datasource \w+ *\{[^}]*provider *= *"(\w+)"|drizzle-orm/(pg|mysql|sqlite)-core"#
-    ));
+    let stated =
+        survey.code.find(pattern!(r#"datasource \w+ *\{[^}]*provider *= *"(\w+)"|drizzle-orm/(pg|mysql|sqlite)-core"#));
     if let Some(found) = stated {
-        return Some((
-            named(
-                &[found.group(1), found.group(2)]
-                    .concat()
-                    .to_ascii_uppercase(),
-            )?,
-            found.place(),
-        ));
+        return Some((named(&[found.group(1), found.group(2)].concat().to_ascii_uppercase())?, found.place()));
     }
-    if let Some(variable) = variables
-        .get("DB_CONNECTION")
-        .filter(|_| survey.uses("Laravel").is_some())
-    {
+    if let Some(variable) = variables.get("DB_CONNECTION").filter(|_| survey.uses("Laravel").is_some()) {
         return Some((named(variable.samples().next()?)?, variable.place.clone()));
     }
     if let Some(settings) = django {
         if let Some((engine, place)) = &settings.engine {
             let product = named(engine).filter(|one| survey.packages.has(one.drivers));
             return Some((product?, place.clone()));
-        } else if !variables
-            .keys()
-            .any(|name| pattern!(r"DATABASE|DB_|SQL_").is_match(name))
-        {
+        } else if !variables.keys().any(|name| pattern!(r"DATABASE|DB_|SQL_").is_match(name)) {
             return None;
         }
     }
     let mentions = |product: &Product| {
         let words = compile(product.words);
-        let texts = variables
-            .iter()
-            .flat_map(|(name, variable)| variable.samples().chain([name.as_str()]));
+        let texts = variables.iter().flat_map(|(name, variable)| variable.samples().chain([name.as_str()]));
         let files = survey.code.0.iter();
         let in_code = files.filter(|file| words.is_match(&file.text)).count();
         (texts.filter(|text| words.is_match(text)).count(), in_code)
     };
-    let drivers = SQL
-        .iter()
-        .rev()
-        .filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
+    let drivers =
+        SQL.iter().rev().filter_map(|product| Some((product, survey.packages.get(product.drivers)?.file.clone())));
     drivers.max_by_key(|(product, _)| mentions(product))
 }
 
 /// Adds the variables that a framework or a driver reads without the project naming them. Returns false if there are none.
-fn add_implicit(
-    survey: &Survey<'_>,
-    django: Option<&Settings>,
-    env: &mut BTreeMap<String, String>,
-) -> bool {
+fn add_implicit(survey: &Survey<'_>, django: Option<&Settings>, env: &mut BTreeMap<String, String>) -> bool {
     // The name can be in a table, where it is not recognized as a variable.
     let mut texts = survey.code.0.iter().map(|file| &file.text);
     let names_host = survey.source.follows(Rule::PostgresClients)
@@ -276,10 +223,7 @@ fn add_implicit(
         && texts.any(|text| text.contains("PGHOST"));
     let bare_client = pattern!(r"new (pg\.)?(Pool|Client)\((\{\s*\})?\)|\bpostgres\(\)");
     if survey.language == runtime::RUBY && survey.packages.has("mysql2|trilogy") {
-        env.insert(
-            "DATABASE_URL".to_owned(),
-            url_template(survey, &SQL[1], None),
-        );
+        env.insert("DATABASE_URL".to_owned(), url_template(survey, &SQL[1], None));
     } else if names_host || survey.code.find(bare_client).is_some() {
         let parts = [
             ("PGHOST", "hostname"),
@@ -300,24 +244,23 @@ fn report_fixed_address(survey: &Survey<'_>, product: &Product, draft: &mut Draf
     let addresses = pattern!(
         r#"['"`]([\w+]+)://[^'"`\s]*?(?:localhost|127\.0\.0\.1)|(?i:host)['"]?\]? *[:=] *['"](?:localhost|127\.0\.0\.1)['"]"#
     );
-    let found = survey
-        .code
-        .matches(addresses)
-        .find(|found| match found.group(1) {
-            "" => {
-                product.plugin != REDIS
-                    && pattern!(r"(?i)password").is_match(&found.file.text)
-                    && (own.is_match(&found.file.text)
-                        || (product.plugin == POSTGRES
-                            && pattern!(r#"['"]pg['"]|psycopg"#).is_match(&found.file.text)))
-            }
-            scheme => own.is_match(scheme),
-        });
+    let found = survey.code.matches(addresses).find(|found| match found.group(1) {
+        "" => {
+            product.plugin != REDIS
+                && pattern!(r"(?i)password").is_match(&found.file.text)
+                && (own.is_match(&found.file.text)
+                    || (product.plugin == POSTGRES && pattern!(r#"['"]pg['"]|psycopg"#).is_match(&found.file.text)))
+        }
+        scheme => own.is_match(scheme),
+    });
     let variable = default_variables(product.plugin).next();
     let Some((found, variable)) = found.zip(variable) else {
         return false;
     };
-    draft.warn(format!("{} connects to localhost, where there is no database: let it read the URL in {variable} instead", found.place()));
+    draft.warn(format!(
+        "{} connects to localhost, where there is no database: let it read the URL in {variable} instead",
+        found.place()
+    ));
     true
 }
 
@@ -326,28 +269,16 @@ fn provide(survey: &Survey<'_>, mut database: Database, draft: &mut Draft) {
     let names: Vec<&str> = database.env.keys().map(String::as_str).collect();
     if !names.is_empty() {
         let title = service::database(database.plugin).map_or("", |kind| kind.title);
-        draft.guess(
-            &database.reason,
-            &format!("it finds its {title} by {}", names.join(", ")),
-        );
+        draft.guess(&database.reason, &format!("it finds its {title} by {}", names.join(", ")));
     }
     let is_default = |name: &str| default_variables(database.plugin).any(|usual| usual == name);
-    database
-        .env
-        .retain(|name, template| !is_default(name) || template != "{url}");
+    database.env.retain(|name, template| !is_default(name) || template != "{url}");
     if let Some(service) = survey.existing.services.get(database.plugin) {
         for (name, template) in &database.env {
             let reference = format!("$${{{{services.{service}.$1}}}}");
-            draft.replace(
-                name,
-                pattern!(r"\{(\w+)\}").replace_all(template, reference),
-            );
+            draft.replace(name, pattern!(r"\{(\w+)\}").replace_all(template, reference));
         }
-    } else if let Some(named) = draft
-        .databases
-        .iter_mut()
-        .find(|other| other.plugin == database.plugin)
-    {
+    } else if let Some(named) = draft.databases.iter_mut().find(|other| other.plugin == database.plugin) {
         named.is_used = true;
         // The declared variables win.
         if draft.open_variables.is_some() {

@@ -19,8 +19,7 @@ use crate::plan::rules::Rule;
 const VARIABLE: &str = "DJANGO_SETTINGS_MODULE";
 const WRAPPER: &str = include_str!("django.py");
 /// The end of the wrapper, for settings that leave the key to a file that is not in the repository.
-const MISSING_KEY: &str =
-    "SECRET_KEY = setting(\"SECRET_KEY\") or os.getenv(\"SECRET_KEY\", \"\")\n";
+const MISSING_KEY: &str = "SECRET_KEY = setting(\"SECRET_KEY\") or os.getenv(\"SECRET_KEY\", \"\")\n";
 /// Another end, for code that joins these settings with `/`.
 const PATH_OBJECTS: &str = r#"import pathlib
 for name in ("STATIC_ROOT", "MEDIA_ROOT"):
@@ -63,17 +62,11 @@ impl Settings {
             None => default_module(survey, top, draft)?,
         };
         let files = load(survey, top, &module);
-        let is_other = |file: &File| {
-            pattern!(r"(^|/)settings/|(^|/)(\w+_settings|settings_\w+)\.py$").is_match(&file.path)
-        };
-        survey
-            .code
-            .0
-            .retain(|file| !is_other(file) && files.0.iter().all(|own| own.path != file.path));
+        let is_other =
+            |file: &File| pattern!(r"(^|/)settings/|(^|/)(\w+_settings|settings_\w+)\.py$").is_match(&file.path);
+        survey.code.0.retain(|file| !is_other(file) && files.0.iter().all(|own| own.path != file.path));
         survey.code.0.splice(0..0, load(survey, top, &module).0);
-        let engine = files.find(pattern!(
-            r"\.backends\.(postg\w+|mysql)|['\x22](postgres\w*|mysql)://"
-        ));
+        let engine = files.find(pattern!(r"\.backends\.(postg\w+|mysql)|['\x22](postgres\w*|mysql)://"));
         let host = files
             .matches(pattern!(r#"['"]HOST['"] *: *['"]([^'"]*)"#))
             .any(|found| is_remote(found.group(1)) && found.is_unconditional());
@@ -95,21 +88,19 @@ impl Settings {
     /// The value of a setting, in the most specific file that has one.
     fn value(&self, name: &str) -> Option<(Match<'_>, &str)> {
         let assignments = pattern!(r"(?m)^[ \t]*([A-Z_]+) *= *");
-        let found = self.files.0.iter().find_map(|file| {
-            file.matches(assignments)
-                .filter(|found| found.group(1) == name)
-                .last()
-        })?;
+        let found = self
+            .files
+            .0
+            .iter()
+            .find_map(|file| file.matches(assignments).filter(|found| found.group(1) == name).last())?;
         let value = expression(found.after(), &['\n']);
         Some((found, value))
     }
 
     /// The path of the URL in a setting, if it is one on this site.
     fn prefix(&self, name: &str) -> Option<String> {
-        let path = capture(
-            pattern!(r#"(?:^|, *(?:default *= *)?)['"]/?([\w-]+(?:/[\w-]+)*)/?['"]"#),
-            self.value(name)?.1,
-        )?;
+        let path =
+            capture(pattern!(r#"(?:^|, *(?:default *= *)?)['"]/?([\w-]+(?:/[\w-]+)*)/?['"]"#), self.value(name)?.1)?;
         Some(format!("/{path}"))
     }
 
@@ -139,10 +130,7 @@ impl Settings {
 
     /// Adds the wrapper, and serves the files that Django itself serves only for development.
     pub(super) fn adapt(&self, survey: &Survey<'_>, draft: &mut Draft) {
-        let debug = self
-            .value("DEBUG")
-            .filter(|(_, value)| value.starts_with("True"))
-            .map(|(found, _)| found.place());
+        let debug = self.value("DEBUG").filter(|(_, value)| value.starts_with("True")).map(|(found, _)| found.place());
         let media = self.media(survey, draft);
         let (true, Some(file)) = (self.is_adaptable, self.files.0.first()) else {
             if let Some(place) = debug {
@@ -161,12 +149,7 @@ impl Settings {
             draft.notice(format!("{place} turns on debug mode, which would show code and settings to every visitor, so it is turned off here"));
         }
         self.serve_files(survey, (file, media.as_deref()), draft);
-        let path = format!(
-            "{}{SUFFIX}.py",
-            file.path
-                .trim_end_matches(".py")
-                .trim_end_matches("/__init__")
-        );
+        let path = format!("{}{SUFFIX}.py", file.path.trim_end_matches(".py").trim_end_matches("/__init__"));
         let mut text = WRAPPER
             .replace("~/", &format!("~/{}", draft.prefix))
             .replace("{static}", STATIC_ROOT)
@@ -189,48 +172,27 @@ impl Settings {
         }
         let write = format!("cat > {} <<'END'\n{text}END", quoted(&path));
         let summary = "these settings are used, with the cluster's hostnames, database and paths";
-        draft
-            .prepare
-            .insert(0, Command::script(write, &file.path, summary));
+        draft.prepare.insert(0, Command::script(write, &file.path, summary));
         draft.replace(VARIABLE, format!("{}{SUFFIX}", self.module));
     }
 
     /// Collects the static files, and lets the node serve them and the public uploads.
-    fn serve_files(
-        &self,
-        survey: &Survey<'_>,
-        (file, media): (&File, Option<&str>),
-        draft: &mut Draft,
-    ) {
+    fn serve_files(&self, survey: &Survey<'_>, (file, media): (&File, Option<&str>), draft: &mut Draft) {
         let mut served = Map::new();
         if let Some((directory, prefix)) = media.zip(self.prefix("MEDIA_URL"))
-            && survey
-                .code
-                .find(pattern!(r"document_root\W+(settings\.)?MEDIA_ROOT"))
-                .is_some()
+            && survey.code.find(pattern!(r"document_root\W+(settings\.)?MEDIA_ROOT")).is_some()
         {
             served.insert(prefix, directory.into());
         }
         // The project's own commands come after the wrapper, which decides where the files go.
-        draft
-            .prepare
-            .retain(|command| !command.text.starts_with("python manage.py collectstatic"));
+        draft.prepare.retain(|command| !command.text.starts_with("python manage.py collectstatic"));
         if self.has_static_files() {
-            let position = draft
-                .prepare
-                .iter()
-                .position(|command| command.text.contains("manage.py compress"));
-            let collect = Command::new(
-                format!("python {} collectstatic --noinput", quoted(&self.manage)),
-                &file.path,
-            );
-            draft
-                .prepare
-                .insert(position.unwrap_or(draft.prepare.len()), collect);
+            let position = draft.prepare.iter().position(|command| command.text.contains("manage.py compress"));
+            let collect = Command::new(format!("python {} collectstatic --noinput", quoted(&self.manage)), &file.path);
+            draft.prepare.insert(position.unwrap_or(draft.prepare.len()), collect);
             // A part of an expression may be another path, whose pages the node would hide.
             let is_left_to_django = self.has_own_file_server()
-                || survey.source.follows(Rule::BuiltDjangoSettings)
-                    && self.computed_static_url().is_some();
+                || survey.source.follows(Rule::BuiltDjangoSettings) && self.computed_static_url().is_some();
             if !is_left_to_django && let Some(prefix) = self.prefix("STATIC_URL") {
                 served.insert(prefix, STATIC_ROOT.into());
             }
@@ -240,10 +202,7 @@ impl Settings {
             let conclusion = format!("the files in `{directory}` are served at {prefix}");
             draft.explain(&file.path, conclusion);
         }
-        let web = draft
-            .processes
-            .iter_mut()
-            .find(|process| !process.is_worker);
+        let web = draft.processes.iter_mut().find(|process| !process.is_worker);
         if let Some(web) = web
             && !served.is_empty()
             && survey.source.is_recent_cluster()
@@ -258,23 +217,17 @@ impl Settings {
         if draft.is_image()
             || self
                 .files
-                .matches(pattern!(
-                    r#"storages\.backends|MediaCloudinaryStorage|MEDIA_ROOT *= *['"]/data/"#
-                ))
+                .matches(pattern!(r#"storages\.backends|MediaCloudinaryStorage|MEDIA_ROOT *= *['"]/data/"#))
                 .any(|found| found.is_unconditional())
         {
             return None;
         }
         let root = self.value("MEDIA_ROOT");
-        let path = root
-            .as_ref()
-            .and_then(|(found, value)| survey.code.path(found.file, value));
+        let path = root.as_ref().and_then(|(found, value)| survey.code.path(found.file, value));
         let field = || survey.code.find(pattern!(r"models\.(File|Image)Field\("));
         let place = root.map(|(found, _)| found).or_else(field)?.place();
         let directory = path.unwrap_or_else(|| "media".to_owned());
-        draft
-            .keep
-            .retain(|(path, reason)| !path.is_directory() || !reason.contains("settings"));
+        draft.keep.retain(|(path, reason)| !path.is_directory() || !reason.contains("settings"));
         draft.keep(&format!("{directory}/"), &place);
         Some(directory)
     }
@@ -282,9 +235,7 @@ impl Settings {
 
 /// The module for production: one with that name next to the default of `wsgi.py`, or else that default.
 fn default_module(survey: &Survey<'_>, top: &str, draft: &Draft) -> Option<String> {
-    let named = survey
-        .code
-        .matches(pattern!(r#"DJANGO_SETTINGS_MODULE['"],\s*['"]([\w.]+)"#));
+    let named = survey.code.matches(pattern!(r#"DJANGO_SETTINGS_MODULE['"],\s*['"]([\w.]+)"#));
     let served = managed_wsgi(survey.source);
     let default = named.min_by_key(|found| {
         (
@@ -294,16 +245,10 @@ fn default_module(survey: &Survey<'_>, top: &str, draft: &Draft) -> Option<Strin
         )
     });
     let guessed = || {
-        let wsgi = survey
-            .source
-            .paths
-            .iter()
-            .find_map(|path| path.strip_prefix(top)?.strip_suffix("/wsgi.py"))?;
+        let wsgi = survey.source.paths.iter().find_map(|path| path.strip_prefix(top)?.strip_suffix("/wsgi.py"))?;
         Some(format!("{}.settings", wsgi.replace('/', ".")))
     };
-    let default = default
-        .map(|found| found.group(1).to_owned())
-        .or_else(guessed)?;
+    let default = default.map(|found| found.group(1).to_owned()).or_else(guessed)?;
     // A package that has code of its own chooses among its modules itself.
     if file_of(survey, top, &default)
         .is_some_and(|file| file.path.ends_with("__init__.py") && file.text.contains("if "))
@@ -312,16 +257,11 @@ fn default_module(survey: &Survey<'_>, top: &str, draft: &Draft) -> Option<Strin
     }
     let parent = default.rsplit_once('.').map_or("", |(parent, _)| parent);
     let names = ["production", "prod", "settings_production", "settings_prod"];
-    let mut others = [default.as_str(), parent]
-        .into_iter()
-        .flat_map(|package| names.map(|name| format!("{package}.{name}")));
+    let mut others =
+        [default.as_str(), parent].into_iter().flat_map(|package| names.map(|name| format!("{package}.{name}")));
     // The default can be an empty package. The wrapper makes settings for development safe.
     let rest = ["", ".local", ".dev", ".development", ".base"].into_iter();
-    let is_complete = |module: &String| {
-        load(survey, top, module)
-            .find(pattern!(r"\bDATABASES\b"))
-            .is_some()
-    };
+    let is_complete = |module: &String| load(survey, top, module).find(pattern!(r"\bDATABASES\b")).is_some();
     // An image chooses its settings itself. If each installation writes that module, the shared one has the variables.
     let reads_base = draft.is_image() && survey.source.follows(Rule::SharedSettings);
     let lacks_default = file_of(survey, top, &default).is_none();
@@ -346,8 +286,8 @@ fn load(survey: &Survey<'_>, top: &str, module: &str) -> Code {
     let mut files: Vec<File> = Vec::new();
     let mut pending = vec![(module.to_owned(), true)];
     while let Some((module, is_loaded)) = pending.pop() {
-        let Some(mut file) = file_of(survey, top, &module)
-            .filter(|file| files.iter().all(|known| known.path != file.path))
+        let Some(mut file) =
+            file_of(survey, top, &module).filter(|file| files.iter().all(|known| known.path != file.path))
         else {
             continue;
         };
@@ -356,11 +296,7 @@ fn load(survey: &Survey<'_>, top: &str, module: &str) -> Code {
             let path = file.path.strip_prefix(top).unwrap_or_default();
             let mut package = Vec::from_iter(path.split('/'));
             let levels = import.group(1).len();
-            package.truncate(if levels == 0 {
-                0
-            } else {
-                package.len().saturating_sub(levels)
-            });
+            package.truncate(if levels == 0 { 0 } else { package.len().saturating_sub(levels) });
             package.push(import.group(2));
             if import.is_unconditional() || !pattern!(r"dev|local|test").is_match(import.group(2)) {
                 pending.push((package.join("."), is_loaded && import.is_unconditional()));

@@ -28,46 +28,32 @@ const DRIVERS: [(&str, &str); 2] = [
 
 pub(super) fn add(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     let is_sql = |plugin: &str| [POSTGRES, MYSQL].contains(&plugin);
-    let is_elsewhere = ["DATABASE_URL", "SPRING_DATASOURCE_URL"]
-        .iter()
-        .any(|name| existing.variables.contains_key(*name));
+    let is_elsewhere =
+        ["DATABASE_URL", "SPRING_DATASOURCE_URL"].iter().any(|name| existing.variables.contains_key(*name));
     if is_elsewhere || source.has("artisan") {
         return;
     }
-    let (files, drivers) = (
-        compile(FILES),
-        DRIVERS.map(|(plugin, driver)| (plugin, compile(driver))),
-    );
+    let (files, drivers) = (compile(FILES), DRIVERS.map(|(plugin, driver)| (plugin, compile(driver))));
     let texts = source.find(|path| files.is_match(path)).take(FILES_MAX);
-    let found = texts
-        .filter_map(|file| Some((file, source.text(file)?)))
-        .find_map(|(file, text)| {
-            let (plugin, _) = drivers.iter().find(|(_, driver)| driver.is_match(&text))?;
-            Some((*plugin, file, text))
-        });
+    let found = texts.filter_map(|file| Some((file, source.text(file)?))).find_map(|(file, text)| {
+        let (plugin, _) = drivers.iter().find(|(_, driver)| driver.is_match(&text))?;
+        Some((*plugin, file, text))
+    });
     let Some((plugin, file, text)) = found else {
         return;
     };
     let mut database = Database::new("db", plugin, file);
     if text.contains(":ecto_sql") {
         if draft.release.is_empty() && !draft.is_image() {
-            draft.release.push(Command::new(
-                "mix ecto.migrate --no-compile --no-deps-check",
-                file,
-            ));
+            draft.release.push(Command::new("mix ecto.migrate --no-compile --no-deps-check", file));
         }
-    } else if text.contains("springframework.boot")
-        && !pattern!(r"h2database|hsqldb").is_match(&text)
-    {
+    } else if text.contains("springframework.boot") && !pattern!(r"h2database|hsqldb").is_match(&text) {
         let scheme = match plugin {
             POSTGRES => "postgresql",
             _ if text.contains("mariadb-java-client") => "mariadb",
             _ => "mysql",
         };
-        database.set(
-            "SPRING_DATASOURCE_URL",
-            &format!("jdbc:{scheme}://{{hostname}}:{{port}}/{{database}}"),
-        );
+        database.set("SPRING_DATASOURCE_URL", &format!("jdbc:{scheme}://{{hostname}}:{{port}}/{{database}}"));
         database.set("SPRING_DATASOURCE_USERNAME", "{username}");
         database.set("SPRING_DATASOURCE_PASSWORD", "{password}");
     } else {
@@ -76,11 +62,7 @@ pub(super) fn add(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
     if existing.services.keys().any(|plugin| is_sql(plugin)) {
         return;
     }
-    match draft
-        .databases
-        .iter_mut()
-        .find(|other| is_sql(other.plugin))
-    {
+    match draft.databases.iter_mut().find(|other| is_sql(other.plugin)) {
         Some(declared) if declared.plugin == plugin => {
             declared.is_used |= database.is_used;
             declared.env.extend(database.env);
@@ -94,12 +76,7 @@ pub(super) fn add(source: &Source<'_>, existing: &Existing, draft: &mut Draft) {
 /// True if a program in Go or Rust names the usual variable. Their drivers for PostgreSQL take its URL as it is.
 fn reads_url(source: &Source<'_>) -> bool {
     let code = source.paths.iter().filter(|path| {
-        pattern!(r"(^|/)(main|(config|settings|db|database)[\w/]*)\.(go|rs)$").is_match(path)
-            && !path.contains("test")
+        pattern!(r"(^|/)(main|(config|settings|db|database)[\w/]*)\.(go|rs)$").is_match(path) && !path.contains("test")
     });
-    code.take(FILES_MAX).any(|path| {
-        source
-            .text(path)
-            .is_some_and(|text| text.contains("\"DATABASE_URL\""))
-    })
+    code.take(FILES_MAX).any(|path| source.text(path).is_some_and(|text| text.contains("\"DATABASE_URL\"")))
 }

@@ -17,10 +17,8 @@ pub(super) fn find<'a>(survey: &'a Survey<'_>, draft: &Draft) -> Option<&'a File
     let is_open = |file: &&File| {
         let production = file.text.split_once("production").unwrap_or_default().1;
         paths.is_match(&file.path)
-            && pattern!(
-                r"(?s)(^\s*\{|module\.exports\s*=\s*\{).*\bdevelopment\W?:.*\b(dialect|client)\W?:"
-            )
-            .is_match(&file.text)
+            && pattern!(r"(?s)(^\s*\{|module\.exports\s*=\s*\{).*\bdevelopment\W?:.*\b(dialect|client)\W?:")
+                .is_match(&file.text)
             && !production.contains("env")
             && !literals(&file.text).any(|text| is_remote(text) && !text.contains("sqlite"))
     };
@@ -31,9 +29,7 @@ pub(super) fn find<'a>(survey: &'a Survey<'_>, draft: &Draft) -> Option<&'a File
 /// Adds the command that completes the file.
 pub(super) fn adapt(file: &File, storage: Storage, draft: &mut Draft) {
     let address = match storage {
-        Storage::Service(_) => {
-            r#"connection: process.env.DATABASE_URL, use_env_variable: "DATABASE_URL""#
-        }
+        Storage::Service(_) => r#"connection: process.env.DATABASE_URL, use_env_variable: "DATABASE_URL""#,
         Storage::Files | Storage::Elsewhere if file.text.contains("production") => return,
         Storage::Files | Storage::Elsewhere => "",
     };
@@ -50,7 +46,5 @@ pub(super) fn adapt(file: &File, storage: Storage, draft: &mut Draft) {
         )
     };
     let summary = "its entry for development is used, with the cluster's database";
-    draft
-        .prepare
-        .push(Command::script(command, &file.path, summary));
+    draft.prepare.push(Command::script(command, &file.path, summary));
 }

@@ -20,9 +20,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
     }
     add_sqlite(survey, variables, draft);
     let kept = survey.existing.kept.as_deref().unwrap_or_default();
-    draft
-        .keep
-        .retain(|(path, _)| storage == Storage::Files || !path.is_database() || path.is_in(kept));
+    draft.keep.retain(|(path, _)| storage == Storage::Files || !path.is_database() || path.is_in(kept));
     let uploads = pattern!(
         r#"(?:\bdest(?:ination)?: *|\b(?:cb|callback)\(null, *|(?i:\b\w*uploads?_?(?:folder|dir|directory|path|root|dest))['"\]]*(?:: *\w+)? *= *)"#
     );
@@ -30,18 +28,17 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, storage: Storage, 
         let is_upload = |path: &String| {
             // A directory with the project's own scripts or style sheets would hide those of later releases.
             let has_code = |file: &String| {
-                file.starts_with(&format!("{path}/"))
-                    && pattern!(r"\.([jt]s|css|py|html|php)$").is_match(file)
+                file.starts_with(&format!("{path}/")) && pattern!(r"\.([jt]s|css|py|html|php)$").is_match(file)
             };
-            let is_named = pattern!(r"(?i)(upload|media|image|img|file|photo|picture|avatar|attachment|document|storage)s?(/|$)").is_match(path);
+            let is_named =
+                pattern!(r"(?i)(upload|media|image|img|file|photo|picture|avatar|attachment|document|storage)s?(/|$)")
+                    .is_match(path);
             is_named
                 && pattern!(r"(?i)upload|multer").is_match(&found.file.text)
                 && !path.contains('.')
                 && !survey.source.paths.iter().any(has_code)
         };
-        let path = survey
-            .code
-            .path(found.file, expression(found.after(), &['\n', ',', ';']));
+        let path = survey.code.path(found.file, expression(found.after(), &['\n', ',', ';']));
         if let Some(path) = path.filter(is_upload) {
             draft.keep(&path, &found.place());
         }
@@ -59,9 +56,7 @@ pub(super) fn has_unknown_sqlite(survey: &Survey<'_>, draft: &Draft) -> bool {
 pub(super) fn are_hidden(source: &crate::Source<'_>, draft: &Draft) -> bool {
     let build_files = "go.mod Cargo.toml pom.xml build.gradle build.gradle.kts mix.exs";
     let is_compiled = build_files.split(' ').any(|file| source.has(file));
-    let is_guess = |(path, place): &(KeptPath, String)| {
-        path.is_database() && crate::plan::draft::plan::is_guess(place)
-    };
+    let is_guess = |(path, place): &(KeptPath, String)| path.is_database() && crate::plan::draft::plan::is_guess(place);
     is_compiled || draft.tools.contains_key("dotnet") || draft.keep.iter().any(is_guess)
 }
 
@@ -80,8 +75,7 @@ pub(super) fn name_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mu
     let names = pattern!(r"^(SQLALCHEMY_)?(DATABASE|DB|SQLITE)_(UR[IL]|PATH|FILE(_?NAME)?)$");
     let has = |packages| survey.packages.has(packages);
     let named = variables.iter().filter(|(name, _)| names.is_match(name));
-    let has_default =
-        |(_, variable): (_, &Variable)| variable.default.as_deref().is_some_and(is_database);
+    let has_default = |(_, variable): (_, &Variable)| variable.default.as_deref().is_some_and(is_database);
     if survey.source.follows(Rule::CheckedPaths) && named.clone().any(has_default) {
         return;
     }
@@ -109,11 +103,9 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
         r#"(?:\b(?:[\w.]*(?:join|resolve)\(|str\(|Path\(|\w+ */ *)[^=:\n]*?)?f?['"`][^'"`\n]*(?:\{[^}\n]*)?\w\.(?:sqlite3?|db)['"`][^,;\n]*"#
     );
     let in_code = survey.code.matches(in_code).filter(|found| {
-        !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db")
-            .is_match(found.line())
+        !pattern!(r"(?i)test|backup|\bimport\b|\bfrom ['\x22]|require\(|django\.db").is_match(found.line())
     });
-    let in_code = in_code
-        .filter(|found| !(survey.source.follows(Rule::CheckedPaths) && has_unknown_base(found)));
+    let in_code = in_code.filter(|found| !(survey.source.follows(Rule::CheckedPaths) && has_unknown_base(found)));
     let mut paths: Vec<(String, String)> = Vec::new();
     for found in in_code.take(DATABASES_MAX) {
         // `tempfile.gettempdir()` or `os.tmpdir()`, or a variable that is named after it.
@@ -165,17 +157,14 @@ fn add_sqlite(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
 
 /// The files that a path can mean. Some libraries do not resolve it in the working directory.
 fn candidates(survey: &Survey<'_>, path: String, text: &str) -> Vec<String> {
-    let is_relative_url =
-        pattern!(r#"^['"]?(sqlite:///|file:)[\w./-]+['"]?[\s)}]*$"#).is_match(text);
+    let is_relative_url = pattern!(r#"^['"]?(sqlite:///|file:)[\w./-]+['"]?[\s)}]*$"#).is_match(text);
     let schema = survey.uses("Prisma");
     if !is_relative_url {
         vec![path]
     } else if let Some(package) = survey.packages.get("flask-sqlalchemy") {
         let is_old = package.version.first().is_some_and(|major| *major < 3);
         let application = survey.code.find(pattern!(r"\bFlask\(")).filter(|_| is_old);
-        let directory = application.map_or("instance", |found| {
-            found.file.path.rsplit_once('/').unwrap_or_default().0
-        });
+        let directory = application.map_or("instance", |found| found.file.path.rsplit_once('/').unwrap_or_default().0);
         let whole = format!("{directory}/{path}");
         vec![whole.trim_start_matches('/').to_owned()]
     } else if let Some((directory, _)) = schema.and_then(|used| used.file.rsplit_once('/')) {

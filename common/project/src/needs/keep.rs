@@ -26,16 +26,7 @@ const APPLICATIONS: &[(&str, &[&str])] = &[
     // Kanboard.
     ("app/Core/Base.php", &["data"]),
     // DokuWiki. The rest of `conf` has the defaults of each version.
-    (
-        "doku.php",
-        &[
-            "data",
-            "conf/local.php",
-            "conf/plugins.local.php",
-            "conf/users.auth.php",
-            "conf/acl.auth.php",
-        ],
-    ),
+    ("doku.php", &["data", "conf/local.php", "conf/plugins.local.php", "conf/users.auth.php", "conf/acl.auth.php"]),
 ];
 
 /// Packages of npm that are applications, and the paths with their data.
@@ -59,10 +50,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     if let Some(module) = modules.find(|path| mentions(source, path, "app.instance_path")) {
         draft.keep("instance", module);
     }
-    let package: Value = source
-        .text("package.json")
-        .and_then(|text| serde_json::from_str(&text).ok())
-        .unwrap_or_default();
+    let package: Value =
+        source.text("package.json").and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
     for (name, path) in PACKAGES {
         if package.get("name").is_some_and(|own| own == name)
             || package.pointer(&format!("/dependencies/{name}")).is_some()
@@ -73,9 +62,8 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) {
     for file in ["config.py", "app.py"] {
         // `'sqlite:///' + os.path.join(basedir, 'app.db')`
         let text = source.text(file).unwrap_or_default();
-        let mut paths = code(&text)
-            .filter(|line| line.contains("sqlite:///"))
-            .filter_map(|line| path_under(line, "basedir"));
+        let mut paths =
+            code(&text).filter(|line| line.contains("sqlite:///")).filter_map(|line| path_under(line, "basedir"));
         if let Some(path) = paths.find(|path| is_database(path)) {
             draft.keep(&path, file);
         }
@@ -92,10 +80,8 @@ fn add_django(source: &Source<'_>, draft: &mut Draft) {
         return;
     };
     let text = source.text(file).unwrap_or_default();
-    let databases: Vec<String> = code(&text)
-        .filter_map(|line| path_under(line, "BASE_DIR"))
-        .filter(|path| is_database(path))
-        .collect();
+    let databases: Vec<String> =
+        code(&text).filter_map(|line| path_under(line, "BASE_DIR")).filter(|path| is_database(path)).collect();
     if databases.is_empty() {
         return;
     }
@@ -125,9 +111,7 @@ fn path_under(line: &str, base: &str) -> Option<String> {
 }
 
 pub(crate) fn is_database(path: &str) -> bool {
-    SQLITE_EXTENSIONS
-        .iter()
-        .any(|ending| path.ends_with(ending))
+    SQLITE_EXTENSIONS.iter().any(|ending| path.ends_with(ending))
 }
 
 fn mentions(source: &Source<'_>, file: &str, wanted: &str) -> bool {

@@ -17,45 +17,28 @@ const LINKS_MAX: usize = 50;
 pub(super) fn add(survey: &Survey<'_>, draft: &mut Draft) {
     let files = survey.source.paths.iter();
     let entries: BTreeSet<&str> = files
-        .flat_map(|path| {
-            path.match_indices('/')
-                .map(|(at, _)| path.split_at(at).0)
-                .chain([path.as_str()])
-        })
+        .flat_map(|path| path.match_indices('/').map(|(at, _)| path.split_at(at).0).chain([path.as_str()]))
         .collect();
-    let folded: BTreeMap<String, &str> = entries
-        .iter()
-        .map(|path| (path.to_lowercase(), *path))
-        .collect();
+    let folded: BTreeMap<String, &str> = entries.iter().map(|path| (path.to_lowercase(), *path)).collect();
     let imports = pattern!(r#"(?:require\(|import\(?|from) *['"](\.\.?/[\w./-]+)['"]"#);
     let mut links = BTreeMap::new();
     for import in survey.code.matches(imports).filter(|_| !draft.is_image()) {
         let mut names: Vec<&str> = import.file.path.split('/').collect();
         names.pop();
-        for name in import
-            .group(1)
-            .split('/')
-            .filter(|name| !["", "."].contains(name))
-        {
+        for name in import.group(1).split('/').filter(|name| !["", "."].contains(name)) {
             if name == ".." {
                 names.pop();
                 continue;
             }
             let written = [names.as_slice(), &[name]].concat().join("/");
             let candidates = ENDINGS.map(|ending| format!("{written}{ending}"));
-            if candidates
-                .iter()
-                .any(|path| entries.contains(path.as_str()))
-            {
+            if candidates.iter().any(|path| entries.contains(path.as_str())) {
                 names.push(name);
-            } else if let Some((link, real)) = candidates
-                .iter()
-                .find_map(|path| Some((path, folded.get(&path.to_lowercase())?)))
+            } else if let Some((link, real)) =
+                candidates.iter().find_map(|path| Some((path, folded.get(&path.to_lowercase())?)))
             {
                 let real = real.rsplit('/').next().unwrap_or_default();
-                links
-                    .entry(link.clone())
-                    .or_insert_with(|| (real, import.place()));
+                links.entry(link.clone()).or_insert_with(|| (real, import.place()));
                 names.push(real);
             } else {
                 break;

@@ -21,12 +21,8 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
         return;
     }
     let package: Value =
-        serde_json::from_str(&survey.source.text("package.json").unwrap_or_default())
-            .unwrap_or_default();
-    let tool = survey
-        .frameworks
-        .iter()
-        .find_map(|used| Some((used, used.framework.migration?)));
+        serde_json::from_str(&survey.source.text("package.json").unwrap_or_default()).unwrap_or_default();
+    let tool = survey.frameworks.iter().find_map(|used| Some((used, used.framework.migration?)));
     let same = compile(tool.map_or(OWN_SCRIPT, |(_, migration)| migration.same));
     let (own, accepts_own) = (compile(OWN_SCRIPT), survey.source.follows(Rule::OwnStart));
     if start_commands(survey, &package, draft)
@@ -35,11 +31,7 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     {
         return;
     }
-    let scripts = package
-        .get("scripts")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten();
+    let scripts = package.get("scripts").and_then(Value::as_object).into_iter().flatten();
     let scripts = scripts.filter_map(|(name, text)| Some((name, text.as_str()?)));
     // A script can do more than its name says.
     let unsafe_words = pattern!(
@@ -50,26 +42,25 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
             same.is_match(text)
                 && pattern!(r"migrat|^db:").is_match(name)
                 && !unsafe_words.is_match(text)
-                && !node::script_words(&package, vec![name])
-                    .iter()
-                    .any(|word| unsafe_words.is_match(word))
+                && !node::script_words(&package, vec![name]).iter().any(|word| unsafe_words.is_match(word))
         })
         .min_by_key(|(name, _)| (!name.contains("prod"), name.len()));
     let command = match (script, tool) {
         (_, None) if storage == Storage::Files => return,
-        (Some((name, _)), _) => Command::new(
-            draft.with_package_manager(&format!("npm run {}", quoted(name))),
-            "package.json",
-        ),
-        (None, Some((used, Migration { command, .. }))) => Command::new(
-            draft.with_package_manager(&used.command(command)),
-            &used.file,
-        ),
+        (Some((name, _)), _) => {
+            Command::new(draft.with_package_manager(&format!("npm run {}", quoted(name))), "package.json")
+        }
+        (None, Some((used, Migration { command, .. }))) => {
+            Command::new(draft.with_package_manager(&used.command(command)), &used.file)
+        }
         (None, None) => return add_schema(survey, storage, draft),
     };
     // Its tables may be those of another application, or of production while this is a preview.
     if storage == Storage::Elsewhere {
-        draft.notice(format!("{}: the database is not this cluster's, so migrations run only if a Procfile has the line `release: {}`", command.reason, command.text));
+        draft.notice(format!(
+            "{}: the database is not this cluster's, so migrations run only if a Procfile has the line `release: {}`",
+            command.reason, command.text
+        ));
     } else if may_migrate(survey, draft)
         || draft.is_image()
             && tool.is_none_or(|(Used { framework, .. }, _)| {
@@ -87,44 +78,29 @@ pub(super) fn add(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
 
 /// True if a compose file says how the image starts, and its entrypoint may run the migrations.
 fn may_migrate(survey: &Survey<'_>, draft: &Draft) -> bool {
-    draft.open_variables.is_some()
-        && crate::containers::docker::built_text(survey.source).contains("ENTRYPOINT")
+    draft.open_variables.is_some() && crate::containers::docker::built_text(survey.source).contains("ENTRYPOINT")
 }
 
 /// The commands of the processes, with the scripts and shell files that they call.
 fn start_commands(survey: &Survey<'_>, package: &Value, draft: &Draft) -> Vec<String> {
-    let own = draft
-        .processes
-        .iter()
-        .filter_map(|process| match &process.program {
-            Program::Shell(command) => Some(command.clone()),
-            Program::Image(_) => Some(crate::containers::docker::built_text(survey.source)),
-            Program::Files(_) | Program::Pages(_) => None,
-        });
+    let own = draft.processes.iter().filter_map(|process| match &process.program {
+        Program::Shell(command) => Some(command.clone()),
+        Program::Image(_) => Some(crate::containers::docker::built_text(survey.source)),
+        Program::Files(_) | Program::Pages(_) => None,
+    });
     let mut commands: Vec<String> = own.collect();
     let words = node::script_words(package, commands.iter().map(String::as_str).collect());
-    let scripts = words.iter().flat_map(|word| {
-        ["", "pre", "post"].map(|before| node::script(package, &format!("{before}{word}")))
-    });
+    let scripts = words
+        .iter()
+        .flat_map(|word| ["", "pre", "post"].map(|before| node::script(package, &format!("{before}{word}"))));
     let is_called = |path: &&String| {
         pattern!(r"\.sh$|entrypoint$|/start$").is_match(path)
-            && path
-                .rsplit('/')
-                .next()
-                .is_some_and(|name| words.contains(name))
+            && path.rsplit('/').next().is_some_and(|name| words.contains(name))
     };
-    let files = survey
-        .source
-        .paths
-        .iter()
-        .filter(is_called)
-        .filter_map(|path| survey.source.text(path));
+    let files = survey.source.paths.iter().filter(is_called).filter_map(|path| survey.source.text(path));
     commands.extend(scripts.flatten().map(str::to_owned).chain(files));
     let lines = commands.iter().flat_map(|text| text.lines());
-    lines
-        .filter(|line| !line.trim_start().starts_with('#'))
-        .map(str::to_owned)
-        .collect()
+    lines.filter(|line| !line.trim_start().starts_with('#')).map(str::to_owned).collect()
 }
 
 /// Creates the tables of a project without migrations, or names the command that does.
@@ -134,61 +110,32 @@ fn add_schema(survey: &Survey<'_>, storage: Storage, draft: &mut Draft) {
     };
     let (path, is_sql) = (quoted(&format!("./{file}")), file.ends_with(".sql"));
     let text = survey.source.text(file).unwrap_or_default();
-    let needs_shell =
-        is_sql && pattern!(r"(?im)^\\|create database|from stdin|owner to").is_match(&text);
+    let needs_shell = is_sql && pattern!(r"(?im)^\\|create database|from stdin|owner to").is_match(&text);
     // Everyone who can read the project knows the passwords of such accounts.
-    let has_accounts = pattern!(
-        r"(?i)bcrypt|argon|insert into \W?\w*(user|admin|account)|(user|admin)s?\.\w*create"
-    )
-    .is_match(&text);
-    if plugin == POSTGRES
-        && survey.packages.has("pg")
-        && !needs_shell
-        && !has_accounts
-        && !draft.is_image()
-    {
+    let has_accounts =
+        pattern!(r"(?i)bcrypt|argon|insert into \W?\w*(user|admin|account)|(user|admin)s?\.\w*create").is_match(&text);
+    if plugin == POSTGRES && survey.packages.has("pg") && !needs_shell && !has_accounts && !draft.is_image() {
         let summary = "it creates the tables if the database has none";
-        return draft
-            .release
-            .push(Command::script(format!("{ONCE} {path}"), file, summary));
+        return draft.release.push(Command::script(format!("{ONCE} {path}"), file, summary));
     }
-    let mut suggested = draft
-        .databases
-        .iter()
-        .filter(|one| one.plugin == plugin)
-        .map(|one| &one.name);
-    let service = survey
-        .existing
-        .services
-        .get(plugin)
-        .or_else(|| suggested.next());
+    let mut suggested = draft.databases.iter().filter(|one| one.plugin == plugin).map(|one| &one.name);
+    let service = survey.existing.services.get(plugin).or_else(|| suggested.next());
     let command = match service.filter(|_| is_sql) {
         Some(service) => format!("pm service import APP {service} < {path}"),
         None => format!("pm run APP -- node {path}"),
     };
-    draft.warn(format!(
-        "{file} has the tables, and nothing runs it: if the database is empty, run `{command}`"
-    ));
+    draft.warn(format!("{file} has the tables, and nothing runs it: if the database is empty, run `{command}`"));
 }
 
 /// The one script or SQL file with a project's tables, unless the application creates them itself.
 fn schema_file<'a>(survey: &'a Survey<'_>) -> Option<&'a str> {
     let creates = pattern!(r"(?i)create table|\.sql['\x22]|\.sync\(|synchronize|create_all");
-    let mut scripts = survey
-        .code
-        .0
-        .iter()
-        .filter(|file| creates.is_match(&file.text));
+    let mut scripts = survey.code.0.iter().filter(|file| creates.is_match(&file.text));
     let Some(script) = scripts.next() else {
-        let has_tables = |path: &&String| {
-            path.ends_with(".sql")
-                && creates.is_match(&survey.source.text(path).unwrap_or_default())
-        };
+        let has_tables =
+            |path: &&String| path.ends_with(".sql") && creates.is_match(&survey.source.text(path).unwrap_or_default());
         let mut files = survey.source.paths.iter().filter(has_tables);
-        return files
-            .next()
-            .filter(|_| files.next().is_none())
-            .map(String::as_str);
+        return files.next().filter(|_| files.next().is_none()).map(String::as_str);
     };
     let name = capture(
         pattern!(r"(?i)(?:^|/)([\w-]*(?:seed|populate|init|setup|create|schema)[\w-]*)\.[cm]?js$"),

@@ -10,16 +10,12 @@ use crate::plan::draft::{Draft, Program, WEB};
 const CALLS_MAX: usize = 20;
 
 pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft) {
-    let has_server =
-        frameworks::server(&survey.frameworks).is_some() && survey.uses("NestJS").is_none();
+    let has_server = frameworks::server(&survey.frameworks).is_some() && survey.uses("NestJS").is_none();
     let web = draft.processes.iter().position(|process| {
-        let names_port =
-            !matches!(&process.program, Program::Shell(command) if !command.contains("PORT"));
+        let names_port = !matches!(&process.program, Program::Shell(command) if !command.contains("PORT"));
         process.name == WEB && !names_port && !process.keys.contains_key("port")
     });
-    let reads_port = variables
-        .get("PORT")
-        .is_some_and(|port| !port.line.is_empty());
+    let reads_port = variables.get("PORT").is_some_and(|port| !port.line.is_empty());
     let Some(web) = web.filter(|_| survey.source.may_fix_port()) else {
         return;
     };
@@ -28,36 +24,19 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         let Program::Shell(command) = &process.program else {
             return None;
         };
-        let port = capture(
-            pattern!(r"(?:--(?:server\.)?port[= ]|0\.0\.0\.0:)(\d+)"),
-            command,
-        )?;
+        let port = capture(pattern!(r"(?:--(?:server\.)?port[= ]|0\.0\.0\.0:)(\d+)"), command)?;
         Some((port.parse().ok()?, process.reason.clone()))
     });
-    let in_code = survey
-        .code
-        .matches(calls)
-        .take(CALLS_MAX)
-        .filter(|_| !has_server && !reads_port)
-        .find_map(|call| {
-            let argument = [call.group(1), call.group(2)].concat();
-            let definition = || {
-                let mut all = call
-                    .file
-                    .matches(pattern!(r"(?m)\b(\w+)(?:: *number)? *= *(.+)$"));
-                capture(
-                    pattern!(r"^(\d+);?\s*$"),
-                    all.find(|one| one.group(1) == argument)?.group(2),
-                )
-            };
-            let port: u16 = argument
-                .parse()
-                .ok()
-                .or_else(|| definition()?.parse().ok())?;
-            (port > 0).then(|| (port, call.place()))
-        });
-    if let Some(((port, place), process)) = in_command.or(in_code).zip(draft.processes.get_mut(web))
-    {
+    let in_code = survey.code.matches(calls).take(CALLS_MAX).filter(|_| !has_server && !reads_port).find_map(|call| {
+        let argument = [call.group(1), call.group(2)].concat();
+        let definition = || {
+            let mut all = call.file.matches(pattern!(r"(?m)\b(\w+)(?:: *number)? *= *(.+)$"));
+            capture(pattern!(r"^(\d+);?\s*$"), all.find(|one| one.group(1) == argument)?.group(2))
+        };
+        let port: u16 = argument.parse().ok().or_else(|| definition()?.parse().ok())?;
+        (port > 0).then(|| (port, call.place()))
+    });
+    if let Some(((port, place), process)) = in_command.or(in_code).zip(draft.processes.get_mut(web)) {
         process.keys.insert("port", port.into());
         draft.explain(&place, format!("it listens on port {port}"));
     }

@@ -20,33 +20,20 @@ pub(super) fn add_databases(survey: &Survey<'_>, storage: Storage, draft: &mut D
         return;
     }
     // The file has Ruby in it, and need not be YAML before that has run.
-    let text = survey
-        .source
-        .text(FILE)
-        .unwrap_or_default()
-        .replace('\r', "")
-        + "\n";
-    let production =
-        capture(pattern!(r"(?m)^production:.*\n((?:[ \t#].*\n|\n)*)"), &text).unwrap_or_default();
-    let entries =
-        pattern!(r"(?m)^  (\w+): *(?:&\w+ *)?\n((?:    .*\n)*)").captures_iter(production);
+    let text = survey.source.text(FILE).unwrap_or_default().replace('\r', "") + "\n";
+    let production = capture(pattern!(r"(?m)^production:.*\n((?:[ \t#].*\n|\n)*)"), &text).unwrap_or_default();
+    let entries = pattern!(r"(?m)^  (\w+): *(?:&\w+ *)?\n((?:    .*\n)*)").captures_iter(production);
     let entries: Vec<[&str; 2]> = entries.map(|entry| entry.extract().1).collect();
     if entries.iter().all(|[name, _]| *name != "primary") {
         return;
     }
-    let scheme = draft
-        .databases
-        .iter()
-        .find_map(|database| database.env.get("DATABASE_URL").cloned());
+    let scheme = draft.databases.iter().find_map(|database| database.env.get("DATABASE_URL").cloned());
     for [name, settings] in entries {
         if name == "primary" || pattern!(r"replica: *true|sqlite|url:").is_match(settings) {
             continue;
         }
         let mut database = Database::new(&format!("db-{name}"), plugin, FILE);
-        database.set(
-            &format!("{}_DATABASE_URL", name.to_ascii_uppercase()),
-            scheme.as_deref().unwrap_or("{url}"),
-        );
+        database.set(&format!("{}_DATABASE_URL", name.to_ascii_uppercase()), scheme.as_deref().unwrap_or("{url}"));
         draft.databases.push(database);
     }
 }

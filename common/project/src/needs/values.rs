@@ -23,14 +23,9 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
         let of_platform = pattern!(
             r"^(PORT|NODE_ENV|HOME|PATH|PWD|USER|TZ|CI|DJANGO_SETTINGS_MODULE|FLASK_APP|PYTHON\w+|RAILS_ENV)$"
         );
-        !declared.contains_key(name)
-            && !of_platform.is_match(name)
-            && !survey.existing.variables.contains_key(name)
+        !declared.contains_key(name) && !of_platform.is_match(name) && !survey.existing.variables.contains_key(name)
     };
-    for (name, variable) in variables
-        .iter()
-        .filter(|(name, _)| is_open(name) && !is_set_by_framework(survey, name))
-    {
+    for (name, variable) in variables.iter().filter(|(name, _)| is_open(name) && !is_set_by_framework(survey, name)) {
         let has_address = survey.source.follows(Rule::OwnAddresses)
             && matches!(draft.env.get(name), Some(value) if value.starts_with("${{app."));
         if has_address || draft.databases.iter().any(|db| db.env.contains_key(name)) {
@@ -44,30 +39,29 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.replace(name, value);
         } else if draft.has_variable(name)
-            || survey.source.follows(Rule::DeclaredVariables)
-                && draft.needs.generated.contains_key(name)
+            || survey.source.follows(Rule::DeclaredVariables) && draft.needs.generated.contains_key(name)
         {
             continue;
         } else if let Some(value) = from_example(name, variable) {
             copied.push(name.as_str());
             draft.replace(name, value);
-        } else if let Some(value) = for_tokens(name).filter(|_| {
-            variable.is_required || (variable.default.is_none() && !variable.line.is_empty())
-        }) {
+        } else if let Some(value) = for_tokens(name)
+            .filter(|_| variable.is_required || (variable.default.is_none() && !variable.line.is_empty()))
+        {
             draft.guess(&variable.place, &format!("{name} is `{value}`"));
             draft.set(name, value);
         } else if let Some(value) = without_mail(name).filter(|_| variable.is_required) {
             draft.set(name, value);
             unset.push(name.as_str());
         } else if variable.is_required {
-            draft
-                .needs
-                .required
-                .insert(name.clone(), variable.place.clone());
+            draft.needs.required.insert(name.clone(), variable.place.clone());
         } else if may_be_needed(name, variable) {
             unset.push(name);
         } else if is_default_password(name, variable) {
-            draft.warn(format!("{}: without {name}, the password is the one in the code: run `pm env set APP {name}`", variable.place));
+            draft.warn(format!(
+                "{}: without {name}, the password is the one in the code: run `pm env set APP {name}`",
+                variable.place
+            ));
         }
     }
     warn_about_fixed_key(survey, variables, draft);
@@ -85,8 +79,7 @@ pub(super) fn add(survey: &Survey<'_>, variables: &Variables, draft: &mut Draft)
 fn is_set_by_framework(survey: &Survey<'_>, name: &str) -> bool {
     let mut frameworks = survey.frameworks.iter().map(|used| used.framework);
     frameworks.any(|framework| {
-        framework.variables.iter().any(|(own, _)| *own == name)
-            || framework.secrets.iter().any(|(own, _)| *own == name)
+        framework.variables.iter().any(|(own, _)| *own == name) || framework.secrets.iter().any(|(own, _)| *own == name)
     })
 }
 
@@ -122,10 +115,7 @@ fn may_be_needed(name: &str, variable: &Variable) -> bool {
 /// True for an administrator's password that everyone who sees the code knows.
 fn is_default_password(name: &str, variable: &Variable) -> bool {
     pattern!(r"(ADMIN|SUPERUSER).*PASSWORD").is_match(name)
-        && variable
-            .default
-            .as_ref()
-            .is_some_and(|value| !value.is_empty())
+        && variable.default.as_ref().is_some_and(|value| !value.is_empty())
 }
 
 /// True for a secret that only the application itself uses, unlike `STRIPE_SECRET_KEY`.
@@ -134,39 +124,24 @@ fn is_own_secret(name: &str, variable: &Variable) -> bool {
         r"^((APP|APPLICATION|DJANGO|FLASK|NUXT|NEXTAUTH|BETTER|PAYLOAD|AUTH|JWT|SESSION|SESS|COOKIE|CSRF|WTF|ACCESS|REFRESH|RESET|VERIFY|VERIFICATION|ACTIVATION|EMAIL|ADMIN|USER|TOKEN|SECURITY|SIGNING|SIGN|HASH|PASSWORD|SECRET|SECRETKEY|KEY|BASE|SALT|PEPPER)(_|$))+$"
     );
     let is_secret =
-        pattern!(r"SECRET|(JWT|SESSION|COOKIE|SIGNING|APP)_(KEY|PASSWORD)$|PASSWORD_(SALT|PEPPER)")
-            .is_match(name);
+        pattern!(r"SECRET|(JWT|SESSION|COOKIE|SIGNING|APP)_(KEY|PASSWORD)$|PASSWORD_(SALT|PEPPER)").is_match(name);
     // These are Amazon's, and those of an application at Facebook or Pusher.
     let is_foreign = pattern!(r"ACCESS_KEY|^EMAIL_(SECRET|APP)|^APP_PASSWORD").is_match(name);
-    let is_number = variable
-        .samples()
-        .any(|value| pattern!(r"^\d{1,2}$").is_match(value));
+    let is_number = variable.samples().any(|value| pattern!(r"^\d{1,2}$").is_match(value));
     // Stored hashes may depend on it.
-    let is_salt = pattern!(r"SALT|PEPPER").is_match(name)
-        && variable
-            .default
-            .as_ref()
-            .is_some_and(|value| !value.is_empty());
+    let is_salt =
+        pattern!(r"SALT|PEPPER").is_match(name) && variable.default.as_ref().is_some_and(|value| !value.is_empty());
     words.is_match(name) && is_secret && !is_foreign && !is_number && !is_salt
 }
 
 /// The value of a variable that differs between a developer's machine and production.
 fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Option<String> {
-    let sample = variable
-        .samples()
-        .find(|value| !value.is_empty())
-        .unwrap_or_default();
-    let is_list =
-        sample.starts_with('[') || pattern!(r"(?i): *list\[|json\.").is_match(&variable.line);
+    let sample = variable.samples().find(|value| !value.is_empty()).unwrap_or_default();
+    let is_list = sample.starts_with('[') || pattern!(r"(?i): *list\[|json\.").is_match(&variable.line);
     let listed = |value: &str| {
-        if is_list {
-            format!("[\"{value}\"]")
-        } else {
-            value.to_owned()
-        }
+        if is_list { format!("[\"{value}\"]") } else { value.to_owned() }
     };
-    let local =
-        pattern!(r#"^\[?['"]?https?://(?:localhost|127\.0\.0\.1|0\.0\.0\.0)(?::\d+)?([\w/.-]*)"#);
+    let local = pattern!(r#"^\[?['"]?https?://(?:localhost|127\.0\.0\.1|0\.0\.0\.0)(?::\d+)?([\w/.-]*)"#);
     let own_url = pattern!(
         r"^((NEXT|NUXT|VITE|DJANGO|PUBLIC|APP|BASE|SITE|WEB|WEBSITE|SERVER|BACKEND|FRONTEND|CLIENT|AUTH|HOST|ROOT|CORS|CSRF|TRUSTED|ALLOWED|API|DOMAIN)_)+(URL|ORIGINS?)$|^ORIGIN$"
     );
@@ -174,28 +149,22 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         Some(listed("${{app.hostname}}"))
     } else if name == "URL_HOST" && survey.source.follows(Rule::OwnAddresses) {
         capture(local, sample).map(|path| format!("{URL}{path}"))
-    } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name)
-    {
-        let needs_origin = name.contains("CORS")
-            && variable.is_required
-            && survey.source.follows(Rule::ValuesFromUsage);
-        let is_vague = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name)
-            && !needs_origin
+    } else if own_url.is_match(name) || pattern!(r"_(CALLBACK_URL|REDIRECT_UR[IL])$").is_match(name) {
+        let needs_origin =
+            name.contains("CORS") && variable.is_required && survey.source.follows(Rule::ValuesFromUsage);
+        let is_vague = pattern!(r"API_|CALLBACK|REDIRECT|^BASE_URL$|CORS").is_match(name) && !needs_origin
             || (variable.default.as_deref().is_some_and(is_remote) && !name.contains("CSRF"));
-        let path = capture(local, sample)
-            .or_else(|| (!is_vague && !sample.starts_with('/')).then_some(""))?;
+        let path = capture(local, sample).or_else(|| (!is_vague && !sample.starts_with('/')).then_some(""))?;
         // Vite has its own `BASE_URL`, and SvelteKit does better with the router's headers.
-        let is_builtin = variable.line.contains("import.meta.env.BASE_URL")
-            || (name == "ORIGIN" && variable.line.is_empty());
+        let is_builtin =
+            variable.line.contains("import.meta.env.BASE_URL") || (name == "ORIGIN" && variable.line.is_empty());
         // With an empty default, it is the path below which the application is served.
         let is_prefix = is_vague
             && survey.source.follows(Rule::ValuesFromUsage)
             && pattern!(r#"(\|\||\?\?|,| or) *(''|"")"#).is_match(&variable.line);
         (!is_builtin && !is_prefix).then(|| listed(&format!("{URL}{}", path.trim_end_matches('/'))))
     } else if pattern!(r"^((APP|SERVER|HTTP|FLASK|FLASK_RUN)_)?HOST$").is_match(name) {
-        ["localhost", "127.0.0.1"]
-            .contains(&sample)
-            .then(|| "0.0.0.0".to_owned())
+        ["localhost", "127.0.0.1"].contains(&sample).then(|| "0.0.0.0".to_owned())
     } else if pattern!(r"^((DJANGO|FLASK|APP)_)?DEBUG(_MODE|_VALUE)?$").is_match(name)
         && survey.language != runtime::NODE
     {
@@ -204,8 +173,7 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         let is_parsed = pattern!(r"==|!=| in |int\(|bool|cast|lower").is_match(&variable.line)
             && !variable.line.contains("bool(os.")
             || survey.source.follows(Rule::SwitchParsers) && has_parser.contains(&true);
-        let is_spelled =
-            survey.source.follows(Rule::ValuesFromUsage) && !variable.line.contains("int(");
+        let is_spelled = survey.source.follows(Rule::ValuesFromUsage) && !variable.line.contains("int(");
         let usual = match variable.default.as_deref().and_then(switched_off) {
             _ if !is_parsed => "",
             Some(off) if is_spelled => off,
@@ -214,12 +182,8 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
         let off = capture(pattern!(r#"!= *['"](\w+)"#), &variable.line).unwrap_or(usual);
         (variable.is_required || variable.default.is_some() || is_parsed).then(|| off.to_owned())
     } else if pattern!(r"^((DJANGO|FLASK|APP)_)?(ENV|ENVIRONMENT)$|^FLASK_CONFIG$").is_match(name) {
-        let named = survey
-            .code
-            .matches(pattern!(r#"['"](production|prod|PRODUCTION|PROD)['"]"#));
-        named
-            .map(|found| found.group(1).to_owned())
-            .max_by_key(String::len)
+        let named = survey.code.matches(pattern!(r#"['"](production|prod|PRODUCTION|PROD)['"]"#));
+        named.map(|found| found.group(1).to_owned()).max_by_key(String::len)
     } else {
         None
     }
@@ -227,17 +191,8 @@ fn for_production(survey: &Survey<'_>, name: &str, variable: &Variable) -> Optio
 
 /// The value that turns a switch off, in the spelling of one of its values.
 fn switched_off(sample: &str) -> Option<&'static str> {
-    let spellings = [
-        ["True", "False"],
-        ["true", "false"],
-        ["TRUE", "FALSE"],
-        ["yes", "no"],
-        ["on", "off"],
-    ];
-    spellings
-        .into_iter()
-        .find(|pair| pair.contains(&sample))
-        .map(|[_, off]| off)
+    let spellings = [["True", "False"], ["true", "false"], ["TRUE", "FALSE"], ["yes", "no"], ["on", "off"]];
+    spellings.into_iter().find(|pair| pair.contains(&sample)).map(|[_, off]| off)
 }
 
 /// The value in an example file, if the application has no other and it can be meant for production.
@@ -253,10 +208,7 @@ fn from_example<'a>(name: &str, variable: &'a Variable) -> Option<&'a str> {
         && !value.contains('@')
         && !pattern!(r"(_ID|_SID|_HOST|_USER|_USERNAME|_BUCKET|_NAME_ID)$").is_match(name);
     let is_wanted = variable.is_required
-        || (variable.default.is_none()
-            && !is_switch
-            && !value.is_empty()
-            && !variable.line.is_empty());
+        || (variable.default.is_none() && !is_switch && !value.is_empty() && !variable.line.is_empty());
     (is_usable && is_wanted).then_some(value)
 }
 
@@ -271,16 +223,12 @@ fn for_tokens(name: &str) -> Option<&'static str> {
 
 /// A value with which an application starts although it cannot send mail.
 fn without_mail(name: &str) -> Option<&'static str> {
-    match capture(
-        pattern!(r"^(?:DJANGO_)?(?:DEFAULT_FROM_)?(?:E?MAIL|SMTP)((?:_[A-Z]+)*)$"),
-        name,
-    )? {
+    match capture(pattern!(r"^(?:DJANGO_)?(?:DEFAULT_FROM_)?(?:E?MAIL|SMTP)((?:_[A-Z]+)*)$"), name)? {
         "_HOST" | "_SERVER" => Some("localhost"),
         "_PORT" => Some("25"),
         "_USE_TLS" | "_USE_SSL" => Some("0"),
         "_BACKEND" => Some("django.core.mail.backends.smtp.EmailBackend"),
-        "" | "_FROM" | "_HOST_USER" | "_HOST_PASSWORD" | "_USER" | "_USERNAME" | "_PASSWORD"
-        | "_PASS" => Some(""),
+        "" | "_FROM" | "_HOST_USER" | "_HOST_PASSWORD" | "_USER" | "_USERNAME" | "_PASSWORD" | "_PASS" => Some(""),
         _ => None,
     }
 }

@@ -66,8 +66,7 @@ pub(super) fn find(survey: &Survey<'_>) -> Variables {
         add_declared(survey, &mut all);
     }
     // A `.env` that git does not ignore is deployed, and the application's library for such files loads it.
-    let ignored =
-        [".gitignore", ".pmignore"].map(|file| survey.source.text(file).unwrap_or_default());
+    let ignored = [".gitignore", ".pmignore"].map(|file| survey.source.text(file).unwrap_or_default());
     if !pattern!(r"(?m)^\s*(\*\*)?/?\*?\.env\*?\s*$").is_match(&ignored.join("\n")) {
         for (_, name, value) in read_file(survey, ".env") {
             if let Some(variable) = all.get_mut(&name) {
@@ -107,11 +106,7 @@ pub(super) fn examples<'a>(survey: &Survey<'a>) -> impl Iterator<Item = &'a Stri
     let names = pattern!(
         r"(?i)^\.?(env([._-](local|prod|production))?[._-](example|sample|template|dist)|(example|sample|template)\.env)(\.txt)?$"
     );
-    survey
-        .source
-        .paths
-        .iter()
-        .filter(|path| names.is_match(path))
+    survey.source.paths.iter().filter(|path| names.is_match(path))
 }
 
 /// The place, name and value of each variable in a file. Examples have lines that are not valid, which are skipped.
@@ -125,27 +120,14 @@ fn read_file(survey: &Survey<'_>, file: &str) -> Vec<(String, String, String)> {
     found.collect()
 }
 
-fn entry<'a>(
-    all: &'a mut Variables,
-    name: &str,
-    place: impl FnOnce() -> String,
-) -> Option<&'a mut Variable> {
+fn entry<'a>(all: &'a mut Variables, name: &str, place: impl FnOnce() -> String) -> Option<&'a mut Variable> {
     let is_valid = name == "PORT" || variable_name(name).is_ok();
-    (is_valid && (all.len() < VARIABLES_MAX || all.contains_key(name))).then(|| {
-        all.entry(name.to_owned()).or_insert_with(|| Variable {
-            place: place(),
-            ..Variable::default()
-        })
-    })
+    (is_valid && (all.len() < VARIABLES_MAX || all.contains_key(name)))
+        .then(|| all.entry(name.to_owned()).or_insert_with(|| Variable { place: place(), ..Variable::default() }))
 }
 
 /// Records that code reads a variable.
-fn record(
-    all: &mut Variables,
-    name: &str,
-    found: &Match<'_>,
-    (default, is_required): (Option<&str>, bool),
-) {
+fn record(all: &mut Variables, name: &str, found: &Match<'_>, (default, is_required): (Option<&str>, bool)) {
     let Some(variable) = entry(all, name, || found.place()) else {
         return;
     };
@@ -156,18 +138,13 @@ fn record(
     variable.fallback.extend([default.unwrap_or_default(), " "]);
     variable.is_required |= is_required;
     if variable.default.as_ref().is_none_or(String::is_empty) {
-        variable.default = default
-            .map(literal_value)
-            .or_else(|| variable.default.take());
+        variable.default = default.map(literal_value).or_else(|| variable.default.take());
     }
 }
 
 /// The value of an expression that is a literal, or else nothing.
 fn literal_value(expression: &str) -> String {
-    let word = capture(
-        pattern!(r"^[\s=]*(?:default *= *)?(\d+|[Tt]rue|[Ff]alse)\b"),
-        expression,
-    );
+    let word = capture(pattern!(r"^[\s=]*(?:default *= *)?(\d+|[Tt]rue|[Ff]alse)\b"), expression);
     let texts = literals(expression).find(|text| !pattern!(r"^[A-Z]+_[A-Z_]+$").is_match(text));
     word.or(texts).unwrap_or_default().to_owned()
 }
@@ -190,54 +167,34 @@ fn add_reads(survey: &Survey<'_>, file: &File, all: &mut Variables) {
             .find(|(form, _)| !form.is_empty())
             .unwrap_or_default();
         let is_call = form.ends_with(['(', '[']);
-        let arguments = if is_call {
-            expression(found.after(), &[])
-        } else {
-            ""
-        };
+        let arguments = if is_call { expression(found.after(), &[]) } else { "" };
         let rest = found.after().split_at(arguments.len()).1;
-        let rest = if is_call {
-            rest.get(1..).unwrap_or_default()
-        } else {
-            rest
-        };
+        let rest = if is_call { rest.get(1..).unwrap_or_default() } else { rest };
         let is_helper = form.starts_with("get_from_") || form.starts_with("read_");
         let is_unknown = is_helper && !survey.source.follows(Rule::VariableHelpers);
         if is_unknown || form.contains("setdefault") || pattern!(r"^ *=[^=]").is_match(rest) {
             continue;
         }
-        let given = pattern!(r"\b(sub)?cast *= *[\w.]+(\([^)]*\))?|^[\s,]+|[\s,]+$")
-            .replace_all(arguments, "");
+        let given = pattern!(r"\b(sub)?cast *= *[\w.]+(\([^)]*\))?|^[\s,]+|[\s,]+$").replace_all(arguments, "");
         let fallback = pattern!(r"^[)! ]*\s*(\|\||\?\?|\?:|or\b|\{)")
             .find(rest)
-            .map(|operator| {
-                expression(
-                    rest.split_at(operator.end()).1.trim_start(),
-                    &[',', ';', '\n'],
-                )
-            });
-        let default = Some(&*given)
-            .filter(|given| !given.trim_matches([',', ' ', '\n']).is_empty())
-            .or(fallback);
+            .map(|operator| expression(rest.split_at(operator.end()).1.trim_start(), &[',', ';', '\n']));
+        let default = Some(&*given).filter(|given| !given.trim_matches([',', ' ', '\n']).is_empty()).or(fallback);
         // These forms raise an error, and so does using `None` as a text or a number.
-        let raises =
-            pattern!(r"^(environ\[|env(\.(str|int|bool|list|url|db|db_url|float))?\(|config\()$")
-                .is_match(form)
-                || rest.starts_with(".split(")
-                || found.line().contains(&format!("int(os.{form}"));
+        let raises = pattern!(r"^(environ\[|env(\.(str|int|bool|list|url|db|db_url|float))?\(|config\()$")
+            .is_match(form)
+            || rest.starts_with(".split(")
+            || found.line().contains(&format!("int(os.{form}"));
         // django-environ takes its defaults in advance, and only python-decouple's `config` reads variables for certain.
-        let is_excused = || {
-            file.text.contains(&format!("{name}=("))
-                || (form == "config(" && !file.text.contains("decouple"))
-        };
-        let is_required = default.is_none()
-            && raises
-            && file.is_loaded
-            && found.is_unconditional()
-            && !is_excused();
+        let is_excused =
+            || file.text.contains(&format!("{name}=(")) || (form == "config(" && !file.text.contains("decouple"));
+        let is_required = default.is_none() && raises && file.is_loaded && found.is_unconditional() && !is_excused();
         record(all, name, &found, (default, is_required));
     }
-    if let Some(found) = file.matches(pattern!(r"dj_database_url\.config\(|env\.db(_url)?\(\s*(\)|default)|django_(on_)?heroku\.settings")).next() {
+    if let Some(found) = file
+        .matches(pattern!(r"dj_database_url\.config\(|env\.db(_url)?\(\s*(\)|default)|django_(on_)?heroku\.settings"))
+        .next()
+    {
         record(all, "DATABASE_URL", &found, (None, false));
     }
 }
@@ -247,37 +204,24 @@ fn add_settings_classes(file: &File, all: &mut Variables) {
     let classes = pattern!(r"(?m)^class \w+\([\w.]*BaseSettings\):\n((?:[ \t].*\n|\n)*)");
     for class in file.matches(classes).take(CLASSES_MAX) {
         let body = class.group(1);
-        let prefix =
-            capture(pattern!(r#"env_prefix['"]? *[=:] *['"](\w*)"#), body).unwrap_or_default();
+        let prefix = capture(pattern!(r#"env_prefix['"]? *[=:] *['"](\w*)"#), body).unwrap_or_default();
         let indent = capture(pattern!(r"(?m)^([ \t]+)\S"), body).unwrap_or_default();
         let fields = file.matches(pattern!(r"(?m)^([ \t]+)([A-Za-z]\w*) *: *([^=\n]+)(=)?"));
         let is_inside = |field: &Match<'_>| {
             let start = class.after().len().saturating_add(body.len());
             field.group(1) == indent && (class.after().len()..start).contains(&field.after().len())
         };
-        for field in fields
-            .filter(is_inside)
-            .filter(|field| field.group(2) != "model_config")
-        {
+        for field in fields.filter(is_inside).filter(|field| field.group(2) != "model_config") {
             let value = expression(field.after(), &['\n']);
-            let alias = capture(
-                pattern!(r#"\b(?:validation_alias|alias|env) *= *['"](\w+)"#),
-                value,
-            );
+            let alias = capture(pattern!(r#"\b(?:validation_alias|alias|env) *= *['"](\w+)"#), value);
             let name = alias.map_or_else(|| format!("{prefix}{}", field.group(2)), str::to_owned);
             let has_default = !field.group(4).is_empty()
-                && !pattern!(r"^\s*Field\(\s*(\.\.\.|(validation_)?alias *= *\S+\s*\))")
-                    .is_match(value);
+                && !pattern!(r"^\s*Field\(\s*(\.\.\.|(validation_)?alias *= *\S+\s*\))").is_match(value);
             // A field can be a group of settings, or have a type that allows `None`.
-            let is_plain = pattern!(r"^(str|int|bool|float|SecretStr|EmailStr|\w+Dsn|\w*Url)\s*$")
-                .is_match(field.group(3));
+            let is_plain =
+                pattern!(r"^(str|int|bool|float|SecretStr|EmailStr|\w+Dsn|\w*Url)\s*$").is_match(field.group(3));
             let default = has_default.then_some(value);
-            record(
-                all,
-                &name.to_ascii_uppercase(),
-                &field,
-                (default, !has_default && is_plain && file.is_loaded),
-            );
+            record(all, &name.to_ascii_uppercase(), &field, (default, !has_default && is_plain && file.is_loaded));
         }
     }
 }
@@ -286,18 +230,13 @@ fn add_settings_classes(file: &File, all: &mut Variables) {
 fn add_lists(survey: &Survey<'_>, file: &File, all: &mut Variables) {
     let lists = pattern!(r#"\{([^{}]*)\}\s*(?:=\s*process\.env\b|from ['"]\$env/(static)/)"#);
     for list in file.matches(lists) {
-        for item in
-            pattern!(r"(?:^|,)\s*([A-Z][A-Z0-9_]+)[^,=]*(=[^,]*)?").captures_iter(list.group(1))
-        {
+        for item in pattern!(r"(?:^|,)\s*([A-Z][A-Z0-9_]+)[^,=]*(=[^,]*)?").captures_iter(list.group(1)) {
             let default = item.get(2).map(|value| value.as_str());
             record(all, &item[1], &list, (default, !list.group(2).is_empty()));
         }
     }
     let fields = pattern!(r"\b([A-Z][A-Z0-9_]+): *(z|Joi|joi|v|Env\.schema)\s*\.");
-    for field in file
-        .matches(fields)
-        .filter(|_| pattern!(r"(?i)env|config|module").is_match(&file.path))
-    {
+    for field in file.matches(fields).filter(|_| pattern!(r"(?i)env|config|module").is_match(&file.path)) {
         if field.group(2) == "Env.schema" && survey.uses("AdonisJS").is_none() {
             continue;
         }

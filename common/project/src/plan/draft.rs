@@ -216,29 +216,17 @@ impl Process {
 impl Command {
     /// A script of ours, which the plan shows as `summary`.
     pub(crate) fn script(text: String, reason: &str, summary: &'static str) -> Self {
-        Self {
-            summary: Some(summary),
-            ..Self::new(text, reason)
-        }
+        Self { summary: Some(summary), ..Self::new(text, reason) }
     }
 
     pub(crate) fn new(text: impl Into<String>, reason: &str) -> Self {
-        Self {
-            summary: None,
-            directory: None,
-            text: text.into(),
-            reason: reason.to_owned(),
-        }
+        Self { summary: None, directory: None, text: text.into(), reason: reason.to_owned() }
     }
 }
 
 impl Language {
     pub(crate) fn new(plugin: &'static str, version: impl Into<String>, reason: &str) -> Self {
-        Self {
-            plugin,
-            version: version.into(),
-            reason: reason.to_owned(),
-        }
+        Self { plugin, version: version.into(), reason: reason.to_owned() }
     }
 
     /// The newest version that a node has.
@@ -249,11 +237,7 @@ impl Language {
 
 impl Draft {
     pub(crate) fn new(name: &str) -> Self {
-        Self {
-            name: sanitize_name(name),
-            package_manager: "npm",
-            ..Self::default()
-        }
+        Self { name: sanitize_name(name), package_manager: "npm", ..Self::default() }
     }
 
     /// Adds a notice about something that is not carried over, or must still be done. `APP` is replaced with the
@@ -264,8 +248,7 @@ impl Draft {
             return;
         }
         if self.notices.len() == NOTICES_MAX {
-            self.notices
-                .push(format!("only the first {NOTICES_MAX} notices are shown"));
+            self.notices.push(format!("only the first {NOTICES_MAX} notices are shown"));
         } else {
             self.notices.push(text);
         }
@@ -311,10 +294,7 @@ impl Draft {
     /// Makes the build stop with advice if the node lacks a program that is not a runtime.
     pub(crate) fn require(&mut self, program: &str, installation: &str, reason: &str) {
         let advice = format!("{program} is not installed on this node: it needs {installation}");
-        self.arrange(
-            format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"),
-            reason,
-        );
+        self.arrange(format!("type -P {program} || {{ echo '{advice}' >&2; exit 1; }}"), reason);
     }
 
     /// Rewrites a command of ours for the project's package manager. npm refuses to run in projects that name another.
@@ -349,8 +329,7 @@ impl Draft {
 
     /// Adds a build command of ours, which the plan shows as `summary`.
     pub(crate) fn script(&mut self, text: impl Into<String>, reason: &str, summary: &'static str) {
-        self.prepare
-            .push(Command::script(text.into(), reason, summary));
+        self.prepare.push(Command::script(text.into(), reason, summary));
     }
 
     /// Adds a build command of ours that a person need not check, such as one that moves files. The plan leaves it out.
@@ -367,11 +346,7 @@ impl Draft {
 
     /// Adds a line to the plan.
     pub(crate) fn explain(&mut self, place: &str, conclusion: String) {
-        if self
-            .conclusions
-            .iter()
-            .all(|(_, known)| *known != conclusion)
-        {
+        if self.conclusions.iter().all(|(_, known)| *known != conclusion) {
             self.conclusions.push((place.to_owned(), conclusion));
         }
     }
@@ -411,17 +386,12 @@ impl Draft {
     pub(crate) fn has_variable(&self, name: &str) -> bool {
         let processes = self.processes.iter().map(|process| &process.env);
         let databases = self.databases.iter().map(|database| &database.env);
-        processes
-            .chain(databases)
-            .chain([&self.env])
-            .any(|env| env.contains_key(name))
+        processes.chain(databases).chain([&self.env]).any(|env| env.contains_key(name))
     }
 
     /// True if the project runs as an image.
     pub(crate) fn is_image(&self) -> bool {
-        self.processes
-            .iter()
-            .any(|process| matches!(process.program, Program::Image(_)))
+        self.processes.iter().any(|process| matches!(process.program, Program::Image(_)))
     }
 
     /// Keeps a path, unless it is outside of the application's directory.
@@ -435,12 +405,9 @@ impl Draft {
 
     /// Leaves out the guessed paths that the application has turned out not to use, and records the others.
     pub(crate) fn check_guessed_paths(&mut self, existing: &Existing) {
-        self.keep
-            .retain(|(path, place)| !plan::is_guess(place) || !existing.has_replaced(path.path()));
+        self.keep.retain(|(path, place)| !plan::is_guess(place) || !existing.has_replaced(path.path()));
         let guessed = self.keep.iter().filter(|(_, place)| plan::is_guess(place));
-        self.needs
-            .guessed_paths
-            .extend(guessed.map(|(path, _)| path.path().display().to_string()));
+        self.needs.guessed_paths.extend(guessed.map(|(path, _)| path.path().display().to_string()));
     }
 
     /// Sets a variable for all processes.
@@ -475,18 +442,12 @@ impl Draft {
     fn remove_provided(&mut self) {
         let is_of_database = |name: &str| {
             self.databases.iter().any(|database| {
-                database.env.contains_key(name)
-                    || default_variables(database.plugin).any(|usual| usual == name)
+                database.env.contains_key(name) || default_variables(database.plugin).any(|usual| usual == name)
             })
         };
-        let Needs {
-            required,
-            generated,
-            ..
-        } = &mut self.needs;
-        required.retain(|name, _| {
-            !(is_of_database(name) || generated.contains_key(name) || self.env.contains_key(name))
-        });
+        let Needs { required, generated, .. } = &mut self.needs;
+        required
+            .retain(|name, _| !(is_of_database(name) || generated.contains_key(name) || self.env.contains_key(name)));
     }
 
     /// Adds the keys that another platform's file has declared before the processes were known.
@@ -495,12 +456,7 @@ impl Draft {
             let (keys, all) = (&mut process.keys, &self.restrictions);
             keys.extend(self.stop.clone().map(|stop| ("stop", stop)));
             if !process.is_worker {
-                keys.extend(
-                    all.get(&process.name)
-                        .or_else(|| all.get(WEB))
-                        .cloned()
-                        .flatten(),
-                );
+                keys.extend(all.get(&process.name).or_else(|| all.get(WEB)).cloned().flatten());
             }
         }
     }
@@ -522,15 +478,11 @@ impl Draft {
             });
         }
         for name in refused {
-            self.notice(format!(
-                "`{name}` is not a valid name for a variable, and is left out"
-            ));
+            self.notice(format!("`{name}` is not a valid name for a variable, and is left out"));
         }
         let sleeping = self.processes.iter();
         let sleeping = sleeping.filter(|process| {
-            process.is_worker
-                && process.quantity == Some(0)
-                && self.release_type.as_ref() != Some(&process.name)
+            process.is_worker && process.quantity == Some(0) && self.release_type.as_ref() != Some(&process.name)
         });
         let sleeping: Vec<String> = sleeping.map(|one| format!("{}=1", one.name)).collect();
         if !sleeping.is_empty() {
@@ -555,23 +507,18 @@ pub(crate) fn check_names(draft: &Draft) -> Result<(), Unknown> {
         let mut others = draft.processes.iter().take(index);
         Some((others.find(|other| other.name == process.name)?, process))
     });
-    equal.map_or(Ok(()), |(first, second)| Err(Unknown(format!("{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them", first.reason, second.reason, first.name))))
+    equal.map_or(Ok(()), |(first, second)| {
+        Err(Unknown(format!(
+            "{} and {} would both be called `{}`, which becomes part of a hostname: rename one of them",
+            first.reason, second.reason, first.name
+        )))
+    })
 }
 
 /// Converts a name to one that is valid for an application.
 fn sanitize_name(name: &str) -> String {
-    let is_allowed =
-        |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '.');
-    let name: String = name
-        .chars()
-        .map(|character| {
-            if is_allowed(character) {
-                character
-            } else {
-                '-'
-            }
-        })
-        .collect();
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '.');
+    let name: String = name.chars().map(|character| if is_allowed(character) { character } else { '-' }).collect();
     match name.trim_matches(['-', '.']) {
         "" => "application".to_owned(),
         name => name.to_owned(),

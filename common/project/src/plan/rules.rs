@@ -3,9 +3,7 @@
 //! An application keeps the generation of its first deployment. A released generation is closed, so a new rule belongs
 //! to the newest. A warning changes no application, and needs no rule.
 
-use common::suggestions::{
-    FIRST_PLAN, FOURTH_PLAN, GENERATION, PLAN, RULES, SECOND_PLAN, THIRD_PLAN,
-};
+use common::suggestions::{FIRST_PLAN, FOURTH_PLAN, GENERATION, PLAN, RULES, SECOND_PLAN, THIRD_PLAN};
 
 /// A behavior that applications of earlier generations do not get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,11 +182,7 @@ impl Generation {
             Self::First => &[(PLAN, FIRST_PLAN)],
             Self::Second => &[(PLAN, SECOND_PLAN)],
             Self::Third => &[(PLAN, SECOND_PLAN), (RULES, THIRD_PLAN)],
-            Self::Fourth => &[
-                (PLAN, SECOND_PLAN),
-                (RULES, THIRD_PLAN),
-                (GENERATION, FOURTH_PLAN),
-            ],
+            Self::Fourth => &[(PLAN, SECOND_PLAN), (RULES, THIRD_PLAN), (GENERATION, FOURTH_PLAN)],
         }
     }
 

@@ -67,8 +67,7 @@ fn add_variables(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
             && value.is_none_or(str::is_empty)
             && variable.text("required") == Some("true")
         {
-            if !existing.variables.contains_key(name) && !existing.service_variables.contains(name)
-            {
+            if !existing.variables.contains_key(name) && !existing.service_variables.contains(name) {
                 draft.needs.required.insert(name.clone(), place.clone());
             }
         } else if let Some(value) = value {
@@ -96,7 +95,9 @@ fn add_value(source: &Source<'_>, variable: &Declaration, value: &str, draft: &m
             draft.guess(place, &format!("{name} has the application's address"));
             return draft.set(name, format!("{address}{path}"));
         }
-        draft.warn(format!("{place}: `{name}` has an address at Heroku: if that is a sample, run `pm env set APP {name}`"));
+        draft.warn(format!(
+            "{place}: `{name}` has an address at Heroku: if that is a sample, run `pm env set APP {name}`"
+        ));
     }
     draft.set(name, value);
 }
@@ -105,17 +106,18 @@ fn add_value(source: &Source<'_>, variable: &Declaration, value: &str, draft: &m
 fn add_addons(root: &Declaration, draft: &mut Draft) {
     for addon in root.all("addons").iter().filter(|addon| addon.is_item) {
         let reason = &addon.place;
-        let plan = addon
-            .text("")
-            .or_else(|| addon.text("plan"))
-            .unwrap_or_default();
+        let plan = addon.text("").or_else(|| addon.text("plan")).unwrap_or_default();
         let product = plan.split(':').next().unwrap_or_default();
         if product == "scheduler" {
-            draft.notice(format!("{reason}: the jobs of the add-on `scheduler` are not in the project: add them with `pm cron add APP`"));
+            draft.notice(format!(
+                "{reason}: the jobs of the add-on `scheduler` are not in the project: add them with `pm cron add APP`"
+            ));
             continue;
         }
         let Some(plugin) = Database::plugin_of(product) else {
-            draft.warn(format!("{reason}: the add-on `{product}` does not exist here: set its variables with `pm env set APP`"));
+            draft.warn(format!(
+                "{reason}: the add-on `{product}` does not exist here: set its variables with `pm env set APP`"
+            ));
             continue;
         };
         let default_name = if plugin == REDIS { "cache" } else { "db" };
@@ -151,9 +153,7 @@ fn add_crons(root: &Declaration, draft: &mut Draft) {
         let text = |key| cron.text(key).unwrap_or_default();
         let (runspec, command) = (text("schedule"), text("command"));
         if command.is_empty() || draft.add_cron(runspec, command, FILE).is_none() {
-            draft.notice(format!(
-                "{FILE}: `{runspec} {command}` is not a valid cron, and is left out"
-            ));
+            draft.notice(format!("{FILE}: `{runspec} {command}` is not a valid cron, and is left out"));
         }
     }
 }

@@ -7,13 +7,7 @@ use crate::plan::draft::{Cron, Draft, Process};
 
 /// Adds the crons that a hook installs with `crontab FILE`. `base` is the directory in which the hook runs, relative
 /// to the source.
-pub(crate) fn add(
-    source: &Source<'_>,
-    draft: &mut Draft,
-    process: &mut Process,
-    hook: &str,
-    base: &str,
-) {
+pub(crate) fn add(source: &Source<'_>, draft: &mut Draft, process: &mut Process, hook: &str, base: &str) {
     let text = source.text(hook).unwrap_or_default();
     let files = text.lines().filter_map(|line| {
         let line = line.trim();
@@ -30,15 +24,10 @@ pub(crate) fn add(
     });
     for file in files {
         // The usual paths of the source.
-        let name = [
-            "~/current/",
-            "/home/dotcloud/current/",
-            "/app/current/",
-            "./",
-        ]
-        .iter()
-        .find_map(|prefix| file.strip_prefix(prefix))
-        .unwrap_or(file);
+        let name = ["~/current/", "/home/dotcloud/current/", "/app/current/", "./"]
+            .iter()
+            .find_map(|prefix| file.strip_prefix(prefix))
+            .unwrap_or(file);
         let path = format!("{base}{name}");
         match source.text(&path) {
             Some(text) => {
@@ -73,11 +62,7 @@ fn read(file: &str, text: &str, draft: &mut Draft, process: &mut Process) {
         }
         // An unescaped percent sign ended the command, and began its standard input.
         let command = command.replace(r"\%", "%");
-        process.crons.push(Cron {
-            runspec,
-            command,
-            reason,
-        });
+        process.crons.push(Cron { runspec, command, reason });
     }
 }
 

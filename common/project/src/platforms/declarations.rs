@@ -82,15 +82,13 @@ pub(crate) fn add_to_procfile(source: &Source<'_>, draft: &mut Draft) {
 fn accept_dockerfile(parent: &Declaration, key: &str, draft: &Draft) -> Option<()> {
     let build = image_of(draft)?.remove("build")?;
     let built = build.get("dockerfile").and_then(Value::as_str);
-    let is_built =
-        |path: &str| path.trim_start_matches(['.', '/']) == built.unwrap_or("Dockerfile");
+    let is_built = |path: &str| path.trim_start_matches(['.', '/']) == built.unwrap_or("Dockerfile");
     parent.read(key, |path| is_built(path).then_some(()))
 }
 
 /// The key of a type for the path of a health check.
 fn health(path: &str) -> Option<(&'static str, Value)> {
-    path.starts_with('/')
-        .then(|| ("health", json!({ "path": path })))
+    path.starts_with('/').then(|| ("health", json!({ "path": path })))
 }
 
 /// The parameters of the project's image, if it is built as one.
@@ -119,18 +117,14 @@ fn program(image: Option<&Keys>, command: &str) -> Program {
 /// Keeps the files of a disk. Without an image, a disk outside of the project moves into it, with its variables.
 fn add_disk(path: &str, reason: &str, draft: &mut Draft) {
     let Some(path) = absolute_path(path) else {
-        return draft.warn(format!(
-            "{reason}: the disk at `{path:.80}` is left out, because that is not an absolute path"
-        ));
+        return draft
+            .warn(format!("{reason}: the disk at `{path:.80}` is left out, because that is not an absolute path"));
     };
     draft.disks.push(path.clone());
     if draft.is_image() {
         return draft.explain(reason, format!("the application stores data in `{path}`"));
     }
-    if let Some(inside) = CODE_DIRECTORIES
-        .iter()
-        .find_map(|top| path.strip_prefix(top))
-    {
+    if let Some(inside) = CODE_DIRECTORIES.iter().find_map(|top| path.strip_prefix(top)) {
         draft.keep(&format!("{inside}/"), reason);
         return move_variables(&path, inside, draft);
     }
@@ -142,10 +136,7 @@ fn add_disk(path: &str, reason: &str, draft: &mut Draft) {
 /// Makes the variables that name a disk name a directory of the package.
 fn move_variables(disk: &str, directory: &str, draft: &mut Draft) {
     let home = draft.home.as_deref().unwrap_or("/app");
-    let of_processes = draft
-        .processes
-        .iter_mut()
-        .flat_map(|process| process.env.values_mut());
+    let of_processes = draft.processes.iter_mut().flat_map(|process| process.env.values_mut());
     for value in draft.env.values_mut().chain(of_processes) {
         if let Some((before, after)) = value.split_once(disk)
             && pattern!(r"^([\w+]+:/*)?$").is_match(before)
@@ -164,16 +155,8 @@ fn add_build(source: &Source<'_>, command: &str, reason: &str, draft: &mut Draft
     let migrates = pattern!(r"\s(db:)?migrate(\s|:|$)|db:prepare|db (push|upgrade)");
     // Steps can only be taken apart if none depends on the shell's state.
     let is_plain = !pattern!(r#"['"|(]|\b(cd|export|if|for)\b"#).is_match(command);
-    let steps: Vec<&str> = if is_plain {
-        pattern!(r"&&|;|\n").split(command).collect()
-    } else {
-        vec![command]
-    };
-    for step in steps
-        .into_iter()
-        .map(str::trim)
-        .filter(|step| !step.is_empty() && !is_ours.is_match(step))
-    {
+    let steps: Vec<&str> = if is_plain { pattern!(r"&&|;|\n").split(command).collect() } else { vec![command] };
+    for step in steps.into_iter().map(str::trim).filter(|step| !step.is_empty() && !is_ours.is_match(step)) {
         let script = capture(pattern!(r"^(?:(?:ba)?sh )?(?:\./)?([\w/.-]+\.sh)$"), step);
         let text = script.and_then(|file| source.text(file));
         let command = script.map_or_else(|| step.to_owned(), |file| format!("bash {file}"));
@@ -182,11 +165,8 @@ fn add_build(source: &Source<'_>, command: &str, reason: &str, draft: &mut Draft
         if earlier.any(|known| known.text == command) {
             continue;
         }
-        if text.is_some_and(|text| migrates.is_match(&text)) || !is_plain && migrates.is_match(step)
-        {
-            draft.notice(format!(
-                "{reason}: `{step}` is left out, because a build must not migrate the database"
-            ));
+        if text.is_some_and(|text| migrates.is_match(&text)) || !is_plain && migrates.is_match(step) {
+            draft.notice(format!("{reason}: `{step}` is left out, because a build must not migrate the database"));
         } else if migrates.is_match(step) {
             draft.release.push(Command::new(step, reason));
         } else {

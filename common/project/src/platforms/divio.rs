@@ -17,11 +17,7 @@ pub(crate) fn draft(name: &str, source: &Source<'_>) -> Option<Draft> {
         return None;
     }
     let mut draft = crate::containers::built_image::draft_as_declared(name, source);
-    draft
-        .processes
-        .first_mut()?
-        .keys
-        .insert("port", PORT.into());
+    draft.processes.first_mut()?.keys.insert("port", PORT.into());
     let mut procfile_draft = Draft::new(name);
     procfile::add(source, &mut procfile_draft);
     draft.release = procfile_draft.release;

@@ -70,9 +70,8 @@ impl Declaration {
                 top.add_json(("", 1), &Value::Object(root), (file, &words.collect()));
             }
             _ => {
-                let (root, _) = parse_foreign(&text).map_err(|fault| {
-                    Unknown(format!("{file}:{}: {}", fault.line, fault.message))
-                })?;
+                let (root, _) = parse_foreign(&text)
+                    .map_err(|fault| Unknown(format!("{file}:{}: {}", fault.line, fault.message)))?;
                 top.add_yaml(("", 1), &root, file);
             }
         }
@@ -190,11 +189,7 @@ impl Declaration {
     }
 
     /// Converts the first text at a path. It counts as used if that succeeds.
-    pub(crate) fn read<'a, T>(
-        &'a self,
-        path: &str,
-        convert: impl FnOnce(&'a str) -> Option<T>,
-    ) -> Option<T> {
+    pub(crate) fn read<'a, T>(&'a self, path: &str, convert: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
         let found = self.get(path)?;
         convert(found.scalar.as_deref()?).inspect(|_| found.is_used.set(true))
     }

@@ -31,23 +31,16 @@ pub(crate) fn move_source(draft: &mut Draft, to: &str, reason: &str) {
 /// # Errors
 /// What dotCloud itself would have refused.
 pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<Option<&'static str>, Unknown> {
-    let Some((file, text)) = FILES
-        .iter()
-        .find_map(|file| Some((*file, source.text(file)?)))
-    else {
+    let Some((file, text)) = FILES.iter().find_map(|file| Some((*file, source.text(file)?))) else {
         return Ok(None);
     };
     let refused = |line: u32, reason: &str| Unknown(format!("{file}:{line}: {reason}"));
-    let (root, warnings) =
-        parse_foreign(&text).map_err(|fault| refused(fault.line, &fault.message))?;
+    let (root, warnings) = parse_foreign(&text).map_err(|fault| refused(fault.line, &fault.message))?;
     for fault in warnings {
         draft.notice(format!("{file}:{}: {}", fault.line, fault.message));
     }
     if root.entries().is_empty() {
-        return Err(refused(
-            root.position.line,
-            "expected a service such as `www: {type: python}`",
-        ));
+        return Err(refused(root.position.line, "expected a service such as `www: {type: python}`"));
     }
     let mut services = Vec::new();
     for entry in root.entries() {
@@ -65,10 +58,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<Option<&'sta
     move_source(draft, "code", file);
     draft.set("DOTCLOUD_PROJECT", draft.name.clone());
     draft.set("DOTCLOUD_ENVIRONMENT", "default");
-    if let Some(first) = services
-        .iter()
-        .find(|one| !matches!(one.kind, ServiceKind::Data(_)))
-    {
+    if let Some(first) = services.iter().find(|one| !matches!(one.kind, ServiceKind::Data(_))) {
         // For commands that run before the type starts, or next to it.
         draft.prepare(format!("ln -s {} current", first.directory), &first.reason);
     }

@@ -31,9 +31,7 @@ pub(crate) fn read(text: &str) -> (Vec<Entry>, Vec<usize>) {
         }
         // A semicolon after a space begins a comment.
         let value = value.split(" ;").next().unwrap_or_default().trim_end();
-        let name = value
-            .strip_prefix('[')
-            .and_then(|name| name.strip_suffix(']'));
+        let name = value.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
         if let Some(name) = name {
             section = name.trim().to_ascii_lowercase();
         } else if written.starts_with([' ', '\t'])
@@ -64,18 +62,9 @@ mod tests {
         let text = "; remark\n[A:b]\nX = 1 ; remark\n  2\nY:z=3\n[c]\nx=\n";
         let (read, _) = read(text);
 
-        let read: Vec<_> = read
-            .iter()
-            .map(|entry| (&*entry.section, &*entry.name, &*entry.value, entry.line))
-            .collect();
-        assert_eq!(
-            read,
-            [
-                ("a:b", "X", "1\n2", 3),
-                ("a:b", "Y", "z=3", 5),
-                ("c", "x", "", 7)
-            ]
-        );
+        let read: Vec<_> =
+            read.iter().map(|entry| (&*entry.section, &*entry.name, &*entry.value, entry.line)).collect();
+        assert_eq!(read, [("a:b", "X", "1\n2", 3), ("a:b", "Y", "z=3", 5), ("c", "x", "", 7)]);
         assert_eq!(super::read("[a]\nword\n").1, [2]);
         assert_eq!(super::read("[a\n").1, [1]);
     }

@@ -8,8 +8,7 @@ pub(crate) const NETLIFY: &str = "netlify.toml";
 pub(crate) fn publish_dir(source: &Source<'_>) -> Option<String> {
     let text = source.text(NETLIFY)?;
     // With another base, the project is in that directory.
-    let is_at_root = toml_text(&text, &["build", "base"])
-        .is_none_or(|base| base.trim_matches(['.', '/']).is_empty());
+    let is_at_root = toml_text(&text, &["build", "base"]).is_none_or(|base| base.trim_matches(['.', '/']).is_empty());
     let root = toml_text(&text, &["build", "publish"]).filter(|_| is_at_root)?;
     let root = root.trim_start_matches("./").trim_matches('/');
     (root != ".next").then(|| if root.is_empty() { "." } else { root }.to_owned())

@@ -26,17 +26,12 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> bool {
         }
         let location = format!("{FILE}:{number}");
         let Some((name, command)) = read(line) else {
-            draft.notice(format!(
-                "{location}: `{line}` is not a line such as `web: COMMAND`, and is left out"
-            ));
+            draft.notice(format!("{location}: `{line}` is not a line such as `web: COMMAND`, and is left out"));
             continue;
         };
         if RELEASE.contains(&name) {
             if let Some(before) = draft.release.pop() {
-                draft.notice(format!(
-                    "{}: `{}` is replaced by {location}",
-                    before.reason, before.text
-                ));
+                draft.notice(format!("{}: `{}` is replaced by {location}", before.reason, before.text));
             }
             // On Heroku, the last command of a pipe decides, so `yes | …` may end with a broken pipe.
             let command = match command.contains('|') {
@@ -70,8 +65,7 @@ fn process(source: &Source<'_>, name: &str, command: &str, reason: &str) -> Proc
     let mut words = last.split_whitespace();
     let first = words.next().unwrap_or_default();
     let program = first.rsplit('/').next().unwrap_or(first);
-    let is_page_server =
-        PHP_SERVERS.contains(&program) || last.trim_matches('"').starts_with("php-fpm");
+    let is_page_server = PHP_SERVERS.contains(&program) || last.trim_matches('"').starts_with("php-fpm");
     if is_page_server {
         let mut named = None;
         while let Some(word) = words.next().filter(|_| !last.contains("php-fpm")) {
@@ -82,9 +76,7 @@ fn process(source: &Source<'_>, name: &str, command: &str, reason: &str) -> Proc
                 named = Some(word);
             }
         }
-        let root = named
-            .or_else(|| php::root(source).map(|(_, root)| root))
-            .unwrap_or(".");
+        let root = named.or_else(|| php::root(source).map(|(_, root)| root)).unwrap_or(".");
         let root = root.trim_end_matches('/');
         let mut process = Process::new(name, Program::Pages(root.to_owned()), reason);
         // The platform replaces a web server that is started in the background.
@@ -104,8 +96,7 @@ fn process(source: &Source<'_>, name: &str, command: &str, reason: &str) -> Proc
 /// The name of a process, and its command.
 fn read(line: &str) -> Option<(&str, &str)> {
     let (name, command) = line.split_once(':').or_else(|| line.split_once(' '))?;
-    let is_allowed =
-        |character: char| character.is_ascii_alphanumeric() || "-_".contains(character);
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || "-_".contains(character);
     let (name, command) = (name.trim(), command.trim());
     if name.is_empty() || command.is_empty() || !name.chars().all(is_allowed) {
         return None;

@@ -14,9 +14,7 @@ const DEFAULT_STOP_SECONDS: u32 = 10;
 pub(crate) fn read(file: &str, text: &str, draft: &mut Draft) -> Vec<Process> {
     let (entries, invalid_lines) = ini::read(text);
     for line in invalid_lines {
-        draft.notice(format!(
-            "{file}:{line} is not a line such as `command = …`, and is left out"
-        ));
+        draft.notice(format!("{file}:{line} is not a line such as `command = …`, and is left out"));
     }
     let mut processes: Vec<Process> = Vec::new();
     for entry in &entries {

@@ -55,9 +55,7 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, Unknow
     };
     let (entries, invalid_lines) = ini::read(&text);
     if let Some(line) = invalid_lines.first() {
-        return Err(Unknown(format!(
-            "{FILE}:{line}: expected a line such as `root = .` or `[environment]`"
-        )));
+        return Err(Unknown(format!("{FILE}:{line}: expected a line such as `root = .` or `[environment]`")));
     }
     let configuration = Configuration::of(entries);
     configuration.warn_unsupported(source, draft);
@@ -77,15 +75,9 @@ pub(crate) fn add(source: &Source<'_>, draft: &mut Draft) -> Result<bool, Unknow
 
 impl Configuration {
     fn of(entries: Vec<Entry>) -> Self {
-        let mut configuration = Self {
-            entries,
-            base: String::new(),
-            root: String::new(),
-        };
+        let mut configuration = Self { entries, base: String::new(), root: String::new() };
         let root = configuration.get("environment", "root").unwrap_or_default();
-        let parts = root
-            .split('/')
-            .filter(|part| !["", ".", ".."].contains(part));
+        let parts = root.split('/').filter(|part| !["", ".", ".."].contains(part));
         configuration.base = parts.map(|part| format!("{part}/")).collect();
         let root = format!("/app/current/{}", configuration.base);
         configuration.root = root.trim_end_matches('/').to_owned();
@@ -94,17 +86,12 @@ impl Configuration {
 
     /// If a key is repeated, the last value is used.
     fn get(&self, section: &str, name: &str) -> Option<String> {
-        let mut entries = self
-            .entries
-            .iter()
-            .rev()
-            .filter(|entry| entry.is(section, name));
+        let mut entries = self.entries.iter().rev().filter(|entry| entry.is(section, name));
         entries.next().map(|entry| entry.value.trim().to_owned())
     }
 
     fn is_off(&self, name: &str) -> bool {
-        self.get("environment", name)
-            .is_some_and(|value| value.eq_ignore_ascii_case("false"))
+        self.get("environment", name).is_some_and(|value| value.eq_ignore_ascii_case("false"))
     }
 
     /// Reports what is not carried over.
@@ -112,11 +99,7 @@ impl Configuration {
         for entry in &self.entries {
             let location = format!("{FILE}:{}", entry.line);
             if entry.is("environment", "systempackages") {
-                for package in entry
-                    .value
-                    .split([',', ' '])
-                    .filter(|name| !name.is_empty())
-                {
+                for package in entry.value.split([',', ' ']).filter(|name| !name.is_empty()) {
                     crate::platforms::apt::add(package, &location, source, draft);
                 }
             } else if entry.is("environment", "python_version") {
@@ -128,9 +111,10 @@ impl Configuration {
                 if !entry.value.trim().eq_ignore_ascii_case("false") {
                     add_database(&location, draft);
                 }
-            } else if !KEYS.iter().any(|(section, name)| {
-                entry.section == *section && (name.is_empty() || entry.is(section, name))
-            }) {
+            } else if !KEYS
+                .iter()
+                .any(|(section, name)| entry.section == *section && (name.is_empty() || entry.is(section, name)))
+            {
                 draft.notice(format!("{location}: `{}` is not carried over", entry.name));
             }
         }
@@ -146,14 +130,10 @@ impl Configuration {
         }
         if let Some(entry) = wsgi {
             if settings.is_some() {
-                draft.notice(format!(
-                    "{FILE} has both [wsgi] and [django]: the entry point is used"
-                ));
+                draft.notice(format!("{FILE} has both [wsgi] and [django]: the entry point is used"));
             }
             if !entry.contains(':') {
-                return Err(Unknown(format!(
-                    "{FILE}: `{entry}` is not an entry point such as `module:callable`"
-                )));
+                return Err(Unknown(format!("{FILE}: `{entry}` is not an entry point such as `module:callable`")));
             }
             return Ok(Some(self.gunicorn(&entry)));
         }
@@ -162,40 +142,27 @@ impl Configuration {
             return Ok(Some(self.gunicorn(DJANGO)));
         }
         let directory = self.root.trim_start_matches("/app/").to_owned();
-        Ok(
-            if has("index.php") || self.get("environment", "variant").as_deref() == Some("php") {
-                Some(Program::Pages(directory))
-            } else if has("index.html") {
-                Some(Program::Files(directory))
-            } else {
-                None
-            },
-        )
+        Ok(if has("index.php") || self.get("environment", "variant").as_deref() == Some("php") {
+            Some(Program::Pages(directory))
+        } else if has("index.html") {
+            Some(Program::Files(directory))
+        } else {
+            None
+        })
     }
 
     fn gunicorn(&self, application: &str) -> Program {
         let (root, application) = (quoted(&self.root), quoted(application));
-        Program::Shell(format!(
-            "cd {root} && exec gunicorn --preload -b 0.0.0.0:$PORT {application}"
-        ))
+        Program::Shell(format!("cd {root} && exec gunicorn --preload -b 0.0.0.0:$PORT {application}"))
     }
 
     /// All applications except PHP and static files had a Python environment. Those for Node.js do not need it.
     fn add_python(&self, source: &Source<'_>, draft: &mut Draft, server: Option<&Program>) {
-        let runs_php = self
-            .entries
-            .iter()
-            .any(|entry| entry.value.contains("php-fpm"));
-        let has_node = [self.base.as_str(), ""]
-            .iter()
-            .any(|base| source.has(&format!("{base}package.json")));
-        let has_python = server.is_some()
-            || source.has(REQUIREMENTS)
-            || self.get("environment", "requirements").is_some();
-        if runs_php
-            || has_node && !has_python
-            || matches!(server, Some(Program::Pages(_) | Program::Files(_)))
-        {
+        let runs_php = self.entries.iter().any(|entry| entry.value.contains("php-fpm"));
+        let has_node = [self.base.as_str(), ""].iter().any(|base| source.has(&format!("{base}package.json")));
+        let has_python =
+            server.is_some() || source.has(REQUIREMENTS) || self.get("environment", "requirements").is_some();
+        if runs_php || has_node && !has_python || matches!(server, Some(Program::Pages(_) | Program::Files(_))) {
             return;
         }
         draft.language = Some(Language::latest(runtime::PYTHON, FILE));
@@ -226,21 +193,12 @@ impl Configuration {
         for (name, value) in built_in {
             draft.set(name, value);
         }
-        for entry in self
-            .entries
-            .iter()
-            .filter(|entry| entry.section == "variables")
-        {
+        for entry in self.entries.iter().filter(|entry| entry.section == "variables") {
             let value = entry.value.trim_matches('"').replace("$HOME", "/app");
-            let value = built_in.iter().fold(value, |value, (name, built_in)| {
-                value.replace(&format!("${name}"), built_in)
-            });
+            let value =
+                built_in.iter().fold(value, |value, (name, built_in)| value.replace(&format!("${name}"), built_in));
             // Keeps the system's directories in the path.
-            let rest = if entry.name == "PATH" {
-                ":/usr/local/bin:/usr/bin:/bin"
-            } else {
-                ""
-            };
+            let rest = if entry.name == "PATH" { ":/usr/local/bin:/usr/bin:/bin" } else { "" };
             draft.set(&entry.name, format!("{value}{rest}"));
         }
     }
@@ -248,23 +206,17 @@ impl Configuration {
     fn add_processes(&self, draft: &mut Draft, server: Option<Program>) {
         let sections = ["app:processes", "processes", "worker:processes"];
         let entries = self.entries.iter();
-        let entries: Vec<&Entry> = entries
-            .filter(|entry| sections.contains(&entry.section.as_str()))
-            .collect();
+        let entries: Vec<&Entry> = entries.filter(|entry| sections.contains(&entry.section.as_str())).collect();
         let is_worker = |entry: &Entry| entry.section.starts_with("worker");
         let declares_server = |entry: &&&Entry| {
             let command = &entry.value;
             !is_worker(entry)
-                && (command.starts_with("gunicorn")
-                    || command.contains("php-fpm")
-                    || command.contains("PORT"))
+                && (command.starts_with("gunicorn") || command.contains("php-fpm") || command.contains("PORT"))
         };
         // A process that declares itself the server replaces the default one.
         let declared = entries.iter().find(declares_server);
         let first = || entries.iter().find(|entry| !is_worker(entry));
-        let chosen = declared
-            .or_else(|| first().filter(|_| server.is_none()))
-            .copied();
+        let chosen = declared.or_else(|| first().filter(|_| server.is_none())).copied();
         if let Some(server) = server.filter(|_| chosen.is_none()) {
             draft.serve(server, FILE);
         }
@@ -295,25 +247,14 @@ impl Configuration {
                 }
                 self.gunicorn(DJANGO)
             }
-            first if first.ends_with("php-fpm") => {
-                Program::Pages(self.root.trim_start_matches("/app/").to_owned())
-            }
-            _ => Program::Shell(format!(
-                "cd {} && {}",
-                quoted(&self.root),
-                with_exec(&entry.value)
-            )),
+            first if first.ends_with("php-fpm") => Program::Pages(self.root.trim_start_matches("/app/").to_owned()),
+            _ => Program::Shell(format!("cd {} && {}", quoted(&self.root), with_exec(&entry.value))),
         }
     }
 
     /// `postinstall` ran for the first new instance, and `postinstall_all` for each one.
     fn add_hooks(&self, source: &Source<'_>, draft: &mut Draft) {
-        let run = |hook: &str| {
-            Command::new(
-                format!("[ ! -x current/{hook} ] || (cd current && ./{hook})"),
-                hook,
-            )
-        };
+        let run = |hook: &str| Command::new(format!("[ ! -x current/{hook} ] || (cd current && ./{hook})"), hook);
         let (first, each) = ("postinstall", "postinstall_all");
         if source.has(first) {
             draft.release = vec![Command::new(VARIABLES, FILE), run(first)];
@@ -326,14 +267,10 @@ impl Configuration {
             process.startup("mkdir -p static data", FILE);
             process.startup(LINK_MEDIA, FILE);
             if source.is_recent_cluster() {
-                process
-                    .keys
-                    .insert("directory", self.root.trim_start_matches("/app/").into());
+                process.keys.insert("directory", self.root.trim_start_matches("/app/").into());
             }
             if serves_files && !process.is_worker {
-                process
-                    .keys
-                    .insert("static", json!({"/static": "static", "/media": MEDIA}));
+                process.keys.insert("static", json!({"/static": "static", "/media": MEDIA}));
             }
             process.startup(VARIABLES, FILE);
             for hook in [first, each].into_iter().filter(|_| index == 0) {
@@ -346,7 +283,9 @@ impl Configuration {
         draft.processes = processes;
         if draft.env.contains_key("DJANGO_SETTINGS_MODULE") {
             if !source.is_recent_cluster() {
-                draft.notice("/app/static was served at /static/: let the application do this, for example with `whitenoise`");
+                draft.notice(
+                    "/app/static was served at /static/: let the application do this, for example with `whitenoise`",
+                );
             }
             draft.keep(MEDIA, FILE);
         } else if serves_files && has_uploads(source) {
@@ -364,8 +303,7 @@ fn has_uploads(source: &Source<'_>) -> bool {
     }
     let code = |path: &String| path.strip_suffix(".py").and_then(|_| source.text(path));
     let mut texts = source.paths.iter().filter_map(code);
-    source.follows(Rule::WholeDeclarations)
-        && texts.any(|text| text.contains("MEDIA_ROOT") || text.contains("/media"))
+    source.follows(Rule::WholeDeclarations) && texts.any(|text| text.contains("MEDIA_ROOT") || text.contains("/media"))
 }
 
 /// Adds a PostgreSQL with the variables of 30loops.
@@ -375,9 +313,7 @@ fn add_database(location: &str, draft: &mut Draft) {
     database.set_parts("DATABASE_", &["NAME", "USER", "USERNAME", "PASSWORD"]);
     database.set("POSTGRES_URL", "{url}");
     draft.databases.push(database);
-    draft.warn(format!(
-        "{location}: no database is written into the settings: read DATABASE_URL there"
-    ));
+    draft.warn(format!("{location}: no database is written into the settings: read DATABASE_URL there"));
 }
 
 /// Finds the application of any Django project by its settings.

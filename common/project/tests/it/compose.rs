@@ -18,11 +18,7 @@ struct Stack {
 }
 
 impl Stack {
-    fn with(
-        services: &str,
-        others: &[(&str, &str)],
-        options: ComposeOptions<'_>,
-    ) -> Result<Self, String> {
+    fn with(services: &str, others: &[(&str, &str)], options: ComposeOptions<'_>) -> Result<Self, String> {
         let text = format!("services:\n{services}");
         let files = [&[("compose.yaml", &*text)], others].concat();
         let runtimes = [
@@ -36,12 +32,9 @@ impl Stack {
             version: version.to_owned(),
             nodes: 1,
         });
-        let project =
-            detect_compose(&files, &runtimes, options).map_err(|error| error.to_string())?;
+        let project = detect_compose(&files, &runtimes, options).map_err(|error| error.to_string())?;
         let checked = manifest::parse(&project.manifest);
-        let spec = checked
-            .unwrap_or_else(|faults| panic!("{faults:?}\n{}", project.manifest))
-            .spec;
+        let spec = checked.unwrap_or_else(|faults| panic!("{faults:?}\n{}", project.manifest)).spec;
         Ok(Self { project, spec })
     }
 
@@ -50,18 +43,13 @@ impl Stack {
     }
 
     fn again(services: &str, existing: &Existing) -> Self {
-        let options = ComposeOptions {
-            existing: Some(existing),
-            ..ComposeOptions::default()
-        };
+        let options = ComposeOptions { existing: Some(existing), ..ComposeOptions::default() };
         Self::with(services, &[], options).unwrap()
     }
 
     fn instance_type(&self, name: &str) -> &InstanceTypeSpec {
         let mut types = self.spec.instance_types.iter();
-        types
-            .find(|one| one.name.as_str() == name)
-            .unwrap_or_else(|| panic!("{}", self.project.manifest))
+        types.find(|one| one.name.as_str() == name).unwrap_or_else(|| panic!("{}", self.project.manifest))
     }
 
     fn image(&self, name: &str) -> &ImageSpec {
@@ -78,14 +66,8 @@ impl Stack {
     }
 
     fn public(&self) -> Vec<String> {
-        let types = self
-            .spec
-            .instance_types
-            .iter()
-            .filter(|one| one.is_public());
-        types
-            .map(|one| format!("{}:{}", one.name, one.sandbox.port.unwrap_or_default()))
-            .collect()
+        let types = self.spec.instance_types.iter().filter(|one| one.is_public());
+        types.map(|one| format!("{}:{}", one.name, one.sandbox.port.unwrap_or_default())).collect()
     }
 
     fn volumes(&self) -> Vec<String> {
@@ -101,40 +83,25 @@ impl Stack {
 }
 
 fn joined(pairs: &BTreeMap<String, String>) -> String {
-    let pairs: Vec<String> = pairs
-        .iter()
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
+    let pairs: Vec<String> = pairs.iter().map(|(name, value)| format!("{name}={value}")).collect();
     pairs.join(" ")
 }
 
 #[test]
 fn each_service_has_its_own_variables_as_they_are_written() {
-    let services = "  a: {image: a:1, environment: {PORT: 5432, discovery.type: single, URL: 'https://${URL}', PRICE: $$5}}
+    let services =
+        "  a: {image: a:1, environment: {PORT: 5432, discovery.type: single, URL: 'https://${URL}', PRICE: $$5}}
   b: {image: b:1, ports: ['80:80'], env_file: [.env, b.env], environment: [URL, UNSET]}";
 
-    let stack = Stack::of(
-        services,
-        &[(".env", "URL=shop\nOTHER=x"), ("b.env", "OWN=1")],
-    );
+    let stack = Stack::of(services, &[(".env", "URL=shop\nOTHER=x"), ("b.env", "OWN=1")]);
 
-    assert_eq!(
-        stack.environment("a"),
-        "PORT=5432 PRICE=$$5 URL=https://${URL} discovery.type=single"
-    );
+    assert_eq!(stack.environment("a"), "PORT=5432 PRICE=$$5 URL=https://${URL} discovery.type=single");
     assert_eq!(stack.environment("b"), "UNSET=$UNSET URL=$URL");
-    assert_eq!(
-        ["a", "b"].map(|name| stack.container(name).inherits),
-        [false, true]
-    );
+    assert_eq!(["a", "b"].map(|name| stack.container(name).inherits), [false, true]);
     let settings = stack.project.settings.values.keys();
-    let settings: Vec<_> = settings
-        .map(|(owner, name)| (owner.as_ref().map(InstanceTypeName::as_str), name.as_str()))
-        .collect();
-    assert_eq!(
-        settings,
-        [(None, "OTHER"), (None, "URL"), (Some("b"), "OWN")]
-    );
+    let settings: Vec<_> =
+        settings.map(|(owner, name)| (owner.as_ref().map(InstanceTypeName::as_str), name.as_str())).collect();
+    assert_eq!(settings, [(None, "OTHER"), (None, "URL"), (Some("b"), "OWN")]);
 }
 
 #[test]
@@ -150,15 +117,9 @@ fn missing_secret_is_generated_required_or_left_out() {
         stack.environment("a"),
         "ADMIN_PASSWORD=${PW:?} LICENSE=${LICENSE:?} SMTP_PASS=$SMTP_PASSWORD TOKEN=${TOKEN:?}"
     );
-    assert_eq!(
-        stack.image("a").command.as_deref(),
-        Some("serve --key '${SIGNING_KEY:?}' -a -b")
-    );
+    assert_eq!(stack.image("a").command.as_deref(), Some("serve --key '${SIGNING_KEY:?}' -a -b"));
     stack.assert_says("are generated, and `pm env get My-shop NAME` shows each: PW SIGNING_KEY");
-    assert_eq!(
-        Vec::from_iter(stack.project.needs.required.keys()),
-        ["LICENSE"]
-    );
+    assert_eq!(Vec::from_iter(stack.project.needs.required.keys()), ["LICENSE"]);
     assert!(!stack.project.manifest.contains("hunter2"));
 }
 
@@ -172,17 +133,8 @@ fn one_shot_services_run_once_after_what_they_depend_on() {
     let stack = Stack::of(services, &[]);
 
     let found = ["db", "schema", "seed", "web"].map(|name| {
-        let after = stack
-            .instance_type(name)
-            .sandbox
-            .after
-            .first()
-            .map(ToString::to_string);
-        (
-            after.unwrap_or_default(),
-            stack.container(name).ready,
-            stack.container(name).restart,
-        )
+        let after = stack.instance_type(name).sandbox.after.first().map(ToString::to_string);
+        (after.unwrap_or_default(), stack.container(name).ready, stack.container(name).restart)
     });
     let expected = [
         ("", Readiness::Healthy, RestartPolicy::OnFailure),
@@ -190,10 +142,7 @@ fn one_shot_services_run_once_after_what_they_depend_on() {
         ("schema", Readiness::Completed, RestartPolicy::Never),
         ("seed", Readiness::Started, RestartPolicy::Always),
     ];
-    assert_eq!(
-        found,
-        expected.map(|(after, ready, restart)| (after.to_owned(), ready, restart))
-    );
+    assert_eq!(found, expected.map(|(after, ready, restart)| (after.to_owned(), ready, restart)));
 }
 
 #[test]
@@ -213,10 +162,7 @@ configs: {site: {content: 'port ${QUEUE_PORT}'}}";
         (".env", "COMPOSE_PROFILES=jobs"),
         ("base/base.yml", base),
         ("base/conf/site.conf", ""),
-        (
-            "queue/compose.yml",
-            "services: {queue: {image: 'q:${TAG}', volumes: ['./data:/data']}}",
-        ),
+        ("queue/compose.yml", "services: {queue: {image: 'q:${TAG}', volumes: ['./data:/data']}}"),
         ("queue/.env", "TAG=3\nQUEUE_PORT=1"),
     ];
 
@@ -225,10 +171,7 @@ configs: {site: {content: 'port ${QUEUE_PORT}'}}";
     assert_eq!(stack.spec.instance_types.len(), 3);
     assert_eq!(stack.environment("web"), "A=1 B=own");
     assert_eq!(joined(&stack.image("web").files), "/conf=base/conf");
-    assert_eq!(
-        joined(&stack.container("web").contents),
-        "/etc/site=port ${QUEUE_PORT}"
-    );
+    assert_eq!(joined(&stack.container("web").contents), "/etc/site=port ${QUEUE_PORT}");
     assert_eq!(stack.container("web").read_only, ["/conf", "/etc/site"]);
     assert_eq!(stack.volumes(), ["other", "path+queue+data"]);
     assert_eq!(stack.instance_type("queue").image_reference(), Some("q:3"));
@@ -244,54 +187,37 @@ fn only_one_service_is_public_unless_the_user_asks() {
         "search: {image: s:1, ports: [{target: 80, published: 80, host_ip: 127.0.0.1}]}",
         "search: {image: s:1}\n  tool: {image: adminer, ports: ['80:8080']}",
     ] {
-        assert_eq!(
-            Stack::of(&format!("{site}  {other}"), &[]).public(),
-            ["site:3000"],
-            "{other}"
-        );
+        assert_eq!(Stack::of(&format!("{site}  {other}"), &[]).public(), ["site:3000"], "{other}");
     }
     let unclear = "  a: {image: a:1, ports: ['1:80']}\n  b: {image: b:1, ports: ['2:80']}";
     let stack = Stack::of(unclear, &[]);
-    assert_eq!(
-        (stack.public(), stack.project.settings.site_choices),
-        (vec![], vec!["a".into(), "b".into()])
-    );
-    let options = ComposeOptions {
-        public: &["a".to_owned(), "b:81".to_owned()],
-        ..ComposeOptions::default()
-    };
-    assert_eq!(
-        Stack::with(unclear, &[], options).unwrap().public(),
-        ["a:80", "b:81"]
-    );
+    assert_eq!((stack.public(), stack.project.settings.site_choices), (vec![], vec!["a".into(), "b".into()]));
+    let options = ComposeOptions { public: &["a".to_owned(), "b:81".to_owned()], ..ComposeOptions::default() };
+    assert_eq!(Stack::with(unclear, &[], options).unwrap().public(), ["a:80", "b:81"]);
 }
 
 const SERVER: &str = "image: postgres:15, environment: {POSTGRES_USER: me, POSTGRES_PASSWORD: $PW, POSTGRES_DB: chat}";
 
 fn with_database(server: &str, variables: &str) -> String {
-    format!(
-        "  web: {{image: a:1, depends_on: [db], environment: {{{variables}}}}}\n  db: {{{server}}}"
-    )
+    format!("  web: {{image: a:1, depends_on: [db], environment: {{{variables}}}}}\n  db: {{{server}}}")
 }
 
 #[test]
 fn managed_database_replaces_only_the_values_of_its_credentials() {
-    let url =
-        "SOURCE: 'postgres://me:${PW}@db/chat?x=1', SQL_DRIVERNAME: postgres, KEEP_IN_DB: 'true'";
+    let url = "SOURCE: 'postgres://me:${PW}@db/chat?x=1', SQL_DRIVERNAME: postgres, KEEP_IN_DB: 'true'";
     let parts = "DB_HOST: db, DB_LOGIN: me, DB_SECRET: $PW, DB_SCHEMA: chat";
 
-    let [url, parts] =
-        [url, parts].map(|variables| Stack::of(&with_database(SERVER, variables), &[]));
+    let [url, parts] = [url, parts].map(|variables| Stack::of(&with_database(SERVER, variables), &[]));
 
     assert_eq!(
-        url.environment("web")
-            .replace("${{services.db.", "<")
-            .replace("}}", ">"),
+        url.environment("web").replace("${{services.db.", "<").replace("}}", ">"),
         "KEEP_IN_DB=true SOURCE=postgres://<username>:<password>@<hostname>:<port>/<database>?x=1 SQL_DRIVERNAME=postgres"
     );
-    assert!(parts.environment("web").starts_with(
-        "DB_HOST=db DB_LOGIN=${{services.db.username}} DB_SCHEMA=${{services.db.database}}"
-    ));
+    assert!(
+        parts
+            .environment("web")
+            .starts_with("DB_HOST=db DB_LOGIN=${{services.db.username}} DB_SCHEMA=${{services.db.database}}")
+    );
     url.assert_says("SOURCE of `web` gets the credentials of the managed `db`");
     assert_eq!(url.spec.services[0].name.as_str(), "db");
     assert!(!url.project.manifest.contains("PW"));
@@ -301,63 +227,30 @@ fn managed_database_replaces_only_the_values_of_its_credentials() {
 fn database_runs_as_its_image_in_any_doubt() {
     let url = "URL: 'postgres://me:${PW}@db/chat'";
     for (server, variables, doubt) in [
-        (
-            SERVER.replace("15", "17"),
-            url,
-            "the cluster has version 15",
-        ),
-        (
-            SERVER.replace("postgres:15", "mysql:8"),
-            url,
-            "only the official",
-        ),
-        (
-            format!("{SERVER}, command: -c wal_level=logical"),
-            url,
-            "it has `command`",
-        ),
-        (
-            format!("{SERVER}, volumes: ['./init:/docker-entrypoint-initdb.d']"),
-            url,
-            "it has scripts",
-        ),
-        (
-            format!("{SERVER}, volumes: ['./pgdata:/var/lib/postgresql/data']"),
-            url,
-            "it has scripts",
-        ),
+        (SERVER.replace("15", "17"), url, "the cluster has version 15"),
+        (SERVER.replace("postgres:15", "mysql:8"), url, "only the official"),
+        (format!("{SERVER}, command: -c wal_level=logical"), url, "it has `command`"),
+        (format!("{SERVER}, volumes: ['./init:/docker-entrypoint-initdb.d']"), url, "it has scripts"),
+        (format!("{SERVER}, volumes: ['./pgdata:/var/lib/postgresql/data']"), url, "it has scripts"),
         (SERVER.to_owned(), "DB_PASSWORD: $PW", "`web` may use it"),
-        (
-            SERVER.to_owned(),
-            &*format!("{url}, OTHER: 'postgres://db/other'"),
-            "`web` may use it",
-        ),
+        (SERVER.to_owned(), &*format!("{url}, OTHER: 'postgres://db/other'"), "`web` may use it"),
     ] {
         let stack = Stack::of(&with_database(&server, variables), &[]);
 
         stack.assert_says(&format!("`db` is not a managed database: {doubt}"));
-        assert!(
-            stack
-                .environment("db")
-                .contains("POSTGRES_PASSWORD=${PW:?}")
-        );
+        assert!(stack.environment("db").contains("POSTGRES_PASSWORD=${PW:?}"));
     }
 }
 
 #[test]
 fn deployed_application_keeps_its_databases_volumes_and_hostnames() {
-    let services = "  web: {image: a:1, ports: ['1:80'], volumes: ['./up:/up:ro'], environment: {DB_PASSWORD: '${PW:?}', A: $B}}
+    let services =
+        "  web: {image: a:1, ports: ['1:80'], volumes: ['./up:/up:ro'], environment: {DB_PASSWORD: '${PW:?}', A: $B}}
   admin: {image: b:1, ports: ['2:80']}
   db: {image: 'postgres:17'}";
-    let running = ExistingType {
-        is_public: Some(true),
-        port: Some(80),
-        shares_variables: true,
-    };
+    let running = ExistingType { is_public: Some(true), port: Some(80), shares_variables: true };
     let mut existing = Existing {
-        types: ["web", "admin"]
-            .map(|name| (name.to_owned(), running))
-            .into(),
+        types: ["web", "admin"].map(|name| (name.to_owned(), running)).into(),
         databases: ["db".to_owned()].into(),
         service_variables: ["DB_PASSWORD".to_owned()].into(),
         ..Existing::default()
@@ -366,56 +259,29 @@ fn deployed_application_keeps_its_databases_volumes_and_hostnames() {
     let stack = Stack::again(services, &existing);
 
     assert_eq!(stack.public(), ["web:80", "admin:80"]);
-    assert_eq!(
-        (stack.spec.instance_types.len(), stack.volumes()),
-        (2, vec!["path+up".to_owned()])
-    );
+    assert_eq!((stack.spec.instance_types.len(), stack.volumes()), (2, vec!["path+up".to_owned()]));
     assert_eq!(joined(&stack.instance_type("web").env), "A=${B}");
     assert!(stack.container("web").is_usual());
-    existing
-        .types
-        .values_mut()
-        .for_each(|one| one.shares_variables = false);
+    existing.types.values_mut().for_each(|one| one.shares_variables = false);
     let url = "URL: 'postgres://me:${PW}@db/chat'";
     let changed = SERVER.replace("postgres:15", "pgvector/pgvector");
-    let options = ComposeOptions {
-        existing: Some(&existing),
-        ..ComposeOptions::default()
-    };
-    Stack::again(&with_database(&changed, url), &existing)
-        .assert_says("`db` stays a managed database");
+    let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };
+    Stack::again(&with_database(&changed, url), &existing).assert_says("`db` stays a managed database");
     let refusal = Stack::with(services, &[], options).err().unwrap();
-    assert!(
-        refusal.contains("no service would get its credentials"),
-        "{refusal}"
-    );
+    assert!(refusal.contains("no service would get its credentials"), "{refusal}");
 }
 
 #[test]
 fn volume_names_differ_by_path_and_need_no_env_file() {
     let volumes = |mounts: &str, env| {
-        Stack::of(
-            &format!("  web: {{image: a:1, volumes: [{mounts}]}}"),
-            &[(".env", env)],
-        )
-        .volumes()
+        Stack::of(&format!("  web: {{image: a:1, volumes: [{mounts}]}}"), &[(".env", env)]).volumes()
     };
     let variables = "'${UP}:/data', '${MORE:-./more}/x:/more'";
 
-    let names = volumes(
-        "data:/a, ./data:/b, /data:/c, ../data:/d, ~/data:/e, ./.data:/f, /g",
-        "",
-    );
+    let names = volumes("data:/a, ./data:/b, /data:/c, ../data:/d, ~/data:/e, ./.data:/f, /g", "");
 
-    assert_eq!(
-        std::collections::BTreeSet::from_iter(&names).len(),
-        7,
-        "{names:?}"
-    );
-    assert_eq!(
-        volumes(variables, "UP=./library\nMORE=/srv"),
-        volumes(variables, "")
-    );
+    assert_eq!(std::collections::BTreeSet::from_iter(&names).len(), 7, "{names:?}");
+    assert_eq!(volumes(variables, "UP=./library\nMORE=/srv"), volumes(variables, ""));
 }
 
 #[test]
@@ -434,12 +300,7 @@ fn conventions_of_coolify_give_secrets_urls_files_and_the_port() {
         joined(&stack.instance_type("mail").env),
         "DB=git SERVICE_URL_GIT=${{types.git.url}} SERVICE_URL_GIT_3000=${{types.git.url}}"
     );
-    assert!(
-        stack
-            .project
-            .manifest
-            .contains("SERVICE_HEX_64_GIT: \"hex:64\"")
-    );
+    assert!(stack.project.manifest.contains("SERVICE_HEX_64_GIT: \"hex:64\""));
     assert_eq!(joined(&stack.container("git").contents), "/app.ini=a=$$b");
 }
 
@@ -458,14 +319,8 @@ mounts = [{filePath = "/conf/a.conf", content = "${key} $host"}]"#;
 
     assert_eq!(stack.public(), ["web:8000"]);
     assert_eq!(stack.environment("web"), "KEY=${KEY} PORT=8000 URL=${URL}");
-    assert_eq!(
-        joined(&stack.instance_type("web").env),
-        "KEY=${TEMPLATE_KEY:?} URL=${{types.web.url}}/"
-    );
-    assert_eq!(
-        joined(&stack.container("web").contents),
-        "/conf/a.conf=${TEMPLATE_KEY:?} $$host"
-    );
+    assert_eq!(joined(&stack.instance_type("web").env), "KEY=${TEMPLATE_KEY:?} URL=${{types.web.url}}/");
+    assert_eq!(joined(&stack.container("web").contents), "/conf/a.conf=${TEMPLATE_KEY:?} $$host");
     stack.assert_says("`api` is public at /api of `web`");
 }
 
@@ -475,40 +330,25 @@ fn what_cannot_work_is_refused_with_its_line() {
         ("privileged: true", "`privileged`"),
         ("network_mode: host", "`network_mode`"),
         ("devices: [/dev/dri]", "`devices`"),
-        (
-            "volumes: ['/var/run/docker.sock:/s']",
-            "`a` needs the Docker socket",
-        ),
+        ("volumes: ['/var/run/docker.sock:/s']", "`a` needs the Docker socket"),
         ("user: '${MODE:?}'", "`user` of `a` requires `MODE`"),
-        (
-            "working_dir: /$TOKEN",
-            "`working_dir` of `a` would show the secret `TOKEN`",
-        ),
-        (
-            "extends: a",
-            "compose.yaml has no service `a`, or services extend each other",
-        ),
+        ("working_dir: /$TOKEN", "`working_dir` of `a` would show the secret `TOKEN`"),
+        ("extends: a", "compose.yaml has no service `a`, or services extend each other"),
         ("image: b:1", "the key"),
     ] {
         let services = format!("  a: {{image: a:1, {service}}}");
 
-        let refusal = Stack::with(
-            &services,
-            &[(".env", "TOKEN=hunter2")],
-            ComposeOptions::default(),
-        );
+        let refusal = Stack::with(&services, &[(".env", "TOKEN=hunter2")], ComposeOptions::default());
 
         let refusal = refusal.err().unwrap();
-        assert!(
-            refusal.starts_with(&format!("compose.yaml:2: {expected}")),
-            "{refusal}"
-        );
+        assert!(refusal.starts_with(&format!("compose.yaml:2: {expected}")), "{refusal}");
     }
 }
 
 #[test]
 fn backends_and_tools_never_become_the_site_by_themselves() {
-    let search = "  app: {image: a:1, expose: [80], depends_on: [search]}\n  search: {image: s:1, ports: ['9200:9200']}";
+    let search =
+        "  app: {image: a:1, expose: [80], depends_on: [search]}\n  search: {image: s:1, ports: ['9200:9200']}";
     let tool = "  db: {image: postgres}\n  tool: {image: adminer, ports: ['127.0.0.1:8080:8080']}";
 
     for services in [search, tool] {
@@ -518,35 +358,24 @@ fn backends_and_tools_never_become_the_site_by_themselves() {
 
 #[test]
 fn old_application_gets_no_new_site_and_keeps_its_files_after_a_push() {
-    let worker = ExistingType {
-        is_public: Some(false),
-        port: None,
-        shares_variables: true,
-    };
+    let worker = ExistingType { is_public: Some(false), port: None, shares_variables: true };
     let existing = Existing {
         types: [("bot".to_owned(), worker)].into(),
         variables: [("COMPOSE_FILE".into(), "compose.yaml:more.yml".into())].into(),
         ..Existing::default()
     };
-    let options = ComposeOptions {
-        existing: Some(&existing),
-        ..ComposeOptions::default()
-    };
+    let options = ComposeOptions { existing: Some(&existing), ..ComposeOptions::default() };
     let more = ("more.yml", "services: {cache: {image: 'redis:7'}}");
 
     let stack = Stack::with("  bot: {image: a:1}", &[more], options).unwrap();
 
     assert_eq!(stack.public(), [""; 0]);
-    assert_eq!(
-        stack.instance_type("cache").image_reference(),
-        Some("redis:7")
-    );
+    assert_eq!(stack.instance_type("cache").image_reference(), Some("redis:7"));
 }
 
 #[test]
 fn values_that_double_forty_times_stay_small() {
-    let lines =
-        (1..40).map(|one| format!(", 'A{one:02}=${{A{one:02}:-$A{0:02}$A{0:02}}}'", one - 1));
+    let lines = (1..40).map(|one| format!(", 'A{one:02}=${{A{one:02}:-$A{0:02}$A{0:02}}}'", one - 1));
     let text = format!(
         "services: {{a: {{image: a:1, environment: [SERVICE_URL_A, 'A00=${{A00:-x}}'{}]}}}}",
         lines.collect::<String>()
@@ -559,25 +388,17 @@ fn values_that_double_forty_times_stay_small() {
 
 #[test]
 fn commands_and_images_keep_their_references_whatever_the_env_file_has() {
-    let services = "  db: {image: 'db:${TAG:-latest}', user: '${OWNER:-1}', command: \"serve ${OPTIONS} -c 'echo ${TITLE}'\"}";
+    let services =
+        "  db: {image: 'db:${TAG:-latest}', user: '${OWNER:-1}', command: \"serve ${OPTIONS} -c 'echo ${TITLE}'\"}";
     let existing = Existing {
-        variables: [
-            ("TAG", "15"),
-            ("OWNER", "7"),
-            ("OPTIONS", ""),
-            ("TITLE", ""),
-        ]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .into(),
+        variables: [("TAG", "15"), ("OWNER", "7"), ("OPTIONS", ""), ("TITLE", "")]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
         ..Existing::default()
     };
     let public = ["none".to_owned()];
-    let options = |existing| ComposeOptions {
-        public: &public,
-        existing,
-        follows_settings: true,
-        ..ComposeOptions::default()
-    };
+    let options =
+        |existing| ComposeOptions { public: &public, existing, follows_settings: true, ..ComposeOptions::default() };
     let file = [(".env", "TAG=15\nOWNER=7\nOPTIONS=-a -b\nTITLE=my shop\n")];
 
     let first = Stack::with(services, &file, options(None)).unwrap();
@@ -586,15 +407,9 @@ fn commands_and_images_keep_their_references_whatever_the_env_file_has() {
     let command = first.image("db").command.as_deref();
     assert_eq!(command, Some("serve '${OPTIONS[@]}' -c 'echo ${TITLE}'"));
     let templates = manifest::image_templates(&first.project.manifest);
-    assert_eq!(
-        Vec::from_iter(templates.into_values()),
-        ["db:${TAG:-latest}"]
-    );
+    assert_eq!(Vec::from_iter(templates.into_values()), ["db:${TAG:-latest}"]);
     assert_eq!(first.project.settings.values.len(), 4);
-    assert_eq!(
-        Vec::from_iter(&first.project.settings.plain),
-        ["COMPOSE_FILE", "OWNER", "TAG"]
-    );
+    assert_eq!(Vec::from_iter(&first.project.settings.plain), ["COMPOSE_FILE", "OWNER", "TAG"]);
     assert_eq!(without_file.project.manifest, first.project.manifest);
 }
 
@@ -604,13 +419,7 @@ fn later_file_resets_and_overrides_what_earlier_ones_have() {
     let services = "  site: {image: a:1, ports: ['80:80'], volumes: ['data:/data'], environment: [A=1, B=2]}\n  debugger: {image: b:1}";
     let later = "services:\n  site:\n    ports: !override ['81:8081']\n    volumes: !reset []\n    environment: {A: !reset null}\n  debugger: !reset null\n";
 
-    let stack = Stack::of(
-        services,
-        &[
-            ("live.yml", later),
-            (".env", "COMPOSE_FILE=compose.yaml:live.yml"),
-        ],
-    );
+    let stack = Stack::of(services, &[("live.yml", later), (".env", "COMPOSE_FILE=compose.yaml:live.yml")]);
 
     assert_eq!(stack.public(), ["site:8081"]);
     assert_eq!(stack.volumes(), [""; 0]);

@@ -8,30 +8,12 @@ use crate::projects::detect_files;
 /// Each service of a project as `name plugin VARIABLE=template …`.
 fn services(files: &[(&str, &str)]) -> Vec<String> {
     let text = detect_files(files).unwrap().manifest;
-    assert_eq!(
-        manifest::parse(&without_suggestions(&text))
-            .unwrap()
-            .spec
-            .services,
-        []
-    );
-    let services = manifest::parse(&text)
-        .unwrap()
-        .spec
-        .services
-        .into_iter()
-        .map(|service| {
-            let env = service
-                .env
-                .iter()
-                .map(|(name, template)| format!(" {name}={template}"));
-            let plugin = service.plugin.as_str().replace("paasmaker.service.", "");
-            format!(
-                "{} {plugin}{}",
-                service.name,
-                env.collect::<Vec<_>>().concat()
-            )
-        });
+    assert_eq!(manifest::parse(&without_suggestions(&text)).unwrap().spec.services, []);
+    let services = manifest::parse(&text).unwrap().spec.services.into_iter().map(|service| {
+        let env = service.env.iter().map(|(name, template)| format!(" {name}={template}"));
+        let plugin = service.plugin.as_str().replace("paasmaker.service.", "");
+        format!("{} {plugin}{}", service.name, env.collect::<Vec<_>>().concat())
+    });
     services.collect()
 }
 
@@ -67,26 +49,19 @@ fn variables_that_point_to_a_container_are_redirected_to_its_service() {
         ]
     );
     let notices = detect_files(&files).unwrap().notices();
-    assert!(
-        notices[0].contains("`LICENSE`") && notices[1].contains("`volumes`"),
-        "{notices:?}"
-    );
+    assert!(notices[0].contains("`LICENSE`") && notices[1].contains("`volumes`"), "{notices:?}");
 }
 
 #[test]
 fn old_platforms_get_their_own_variables() {
-    let addons =
-        r#"{"addons": ["heroku-postgresql:essential-0", {"plan": "jawsdb:kitefin"}, "sendgrid"]}"#;
+    let addons = r#"{"addons": ["heroku-postgresql:essential-0", {"plan": "jawsdb:kitefin"}, "sendgrid"]}"#;
     let dotcloud = "www: {type: static}\nkeys: {type: redis}\n";
 
     let heroku = services(&[("Procfile", "web: ./serve"), ("app.json", addons)]);
     let dotcloud = services(&[("dotcloud.yml", dotcloud)]);
 
     assert_eq!(heroku, ["db postgres", "jawsdb mysql JAWSDB_URL={url}"]);
-    assert!(
-        dotcloud[0].starts_with("keys redis DOTCLOUD_KEYS_REDIS_HOST={hostname}"),
-        "{dotcloud:?}"
-    );
+    assert!(dotcloud[0].starts_with("keys redis DOTCLOUD_KEYS_REDIS_HOST={hostname}"), "{dotcloud:?}");
 }
 
 #[test]
@@ -94,10 +69,7 @@ fn sqlite_files_are_kept_despite_an_unused_database_container() {
     let files = [
         ("manage.py", ""),
         ("shop/wsgi.py", ""),
-        (
-            "shop/settings.py",
-            "ENGINE = 'sqlite'\nNAME = BASE_DIR / 'db.sqlite3'\n",
-        ),
+        ("shop/settings.py", "ENGINE = 'sqlite'\nNAME = BASE_DIR / 'db.sqlite3'\n"),
         ("compose.yaml", "services: {db: {image: postgres}}"),
     ];
 
@@ -106,11 +78,7 @@ fn sqlite_files_are_kept_despite_an_unused_database_container() {
 
 #[test]
 fn wordpress_gets_a_database_unless_it_has_its_own_settings() {
-    let files = [
-        ("index.php", ""),
-        ("wp-config-sample.php", ""),
-        ("wp-config.php", ""),
-    ];
+    let files = [("index.php", ""), ("wp-config-sample.php", ""), ("wp-config.php", "")];
 
     assert!(services(&files[..2])[0].starts_with("db mysql WORDPRESS_DB_HOST={hostname}:{port}"));
     assert_eq!(services(&files), ["kept filesystem"]);

@@ -8,19 +8,12 @@ use crate::projects::detect_files;
 #[test]
 fn django_keeps_its_sqlite_database_and_its_uploads() {
     let new = "'ENGINE': 'django.db.backends.sqlite3',\n'NAME': BASE_DIR / 'db.sqlite3',\n";
-    let old = "\"NAME\": os.path.join(BASE_DIR, \"var\", \"shop.sqlite\"),\nMEDIA_ROOT = os.path.join(BASE_DIR, 'media')";
+    let old =
+        "\"NAME\": os.path.join(BASE_DIR, \"var\", \"shop.sqlite\"),\nMEDIA_ROOT = os.path.join(BASE_DIR, 'media')";
     let other = "# 'NAME': BASE_DIR / 'db.sqlite3',\nMEDIA_ROOT = BASE_DIR / 'media'";
-    let cases: [(&str, &[&str]); 3] = [
-        (new, &["db.sqlite3"]),
-        (old, &["var/shop.sqlite", "media"]),
-        (other, &[]),
-    ];
+    let cases: [(&str, &[&str]); 3] = [(new, &["db.sqlite3"]), (old, &["var/shop.sqlite", "media"]), (other, &[])];
     for (settings, expected) in cases {
-        let files = [
-            ("manage.py", ""),
-            ("shop/wsgi.py", ""),
-            ("shop/settings.py", settings),
-        ];
+        let files = [("manage.py", ""), ("shop/wsgi.py", ""), ("shop/settings.py", settings)];
 
         let text = detect_files(&files).unwrap().manifest;
 
@@ -37,11 +30,7 @@ fn every_database_of_a_python_project_is_kept() {
     let django = "ENGINE = 'sqlite'\nA = BASE_DIR / 'tasks.sqlite3'\nB = BASE_DIR / 'db.sqlite3'\n";
     let flask = "URI = 'sqlite:///' + os.path.join(basedir, 'app.db')\n";
     for (file, text, expected) in [
-        (
-            "shop/settings.py",
-            django,
-            r#"keep: ["tasks.sqlite3", "db.sqlite3"]"#,
-        ),
+        ("shop/settings.py", django, r#"keep: ["tasks.sqlite3", "db.sqlite3"]"#),
         ("config.py", flask, r#"keep: ["app.db"]"#),
     ] {
         let files = [("Procfile", "web: x"), ("manage.py", ""), (file, text)];

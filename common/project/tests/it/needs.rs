@@ -23,16 +23,8 @@ fn plan_for(files: &Files<'_>, existing: &Existing) -> String {
     let found = detect_with(files, &[], Approach::LanguageWithPort, Some(existing)).unwrap();
     let text = &found.manifest;
     manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
-    let generated = found
-        .needs
-        .generated
-        .keys()
-        .map(|name| format!("generate {name}"));
-    let required = found
-        .needs
-        .required
-        .iter()
-        .map(|(name, place)| format!("ask {name} {place}"));
+    let generated = found.needs.generated.keys().map(|name| format!("generate {name}"));
+    let required = found.needs.required.iter().map(|(name, place)| format!("ask {name} {place}"));
     let lines = found.reasons().into_iter().chain(found.notices());
     let lines: Vec<String> = lines.chain(generated).chain(required).collect();
     format!("{text}\n{}", lines.join("\n"))
@@ -40,19 +32,14 @@ fn plan_for(files: &Files<'_>, existing: &Existing) -> String {
 
 /// An application that was first deployed with the first rules for plans.
 fn first_plan() -> Existing {
-    Existing {
-        generation: Generation::First,
-        ..Existing::default()
-    }
+    Existing { generation: Generation::First, ..Existing::default() }
 }
 
 /// Checks that the plan has each text, or lacks it if it begins with `!`.
 #[track_caller]
 fn assert_has(plan: &str, expected: &[&str]) {
     for text in expected {
-        let is_met = text
-            .strip_prefix('!')
-            .map_or_else(|| plan.contains(text), |text| !plan.contains(text));
+        let is_met = text.strip_prefix('!').map_or_else(|| plan.contains(text), |text| !plan.contains(text));
         assert!(is_met, "expected `{text}` in:\n{plan}");
     }
 }
@@ -66,10 +53,7 @@ fn django<'a>(requirements: &'a str, settings: &'a str) -> Vec<(&'a str, &'a str
     vec![
         ("requirements.txt", requirements),
         ("manage.py", "import django\n"),
-        (
-            "shop/wsgi.py",
-            "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n",
-        ),
+        ("shop/wsgi.py", "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n"),
         ("shop/settings.py", settings),
     ]
 }
@@ -96,10 +80,7 @@ fn release_records_its_generation_in_a_way_that_older_clusters_know() {
         (Some(Generation::Third), Some("2")),
         (Some(Generation::Fourth), Some("2")),
     ] {
-        let existing = generation.map(|generation| Existing {
-            generation,
-            ..Existing::default()
-        });
+        let existing = generation.map(|generation| Existing { generation, ..Existing::default() });
 
         let project = detect_with(&files, &[], Approach::Best, existing.as_ref()).unwrap();
 
@@ -118,10 +99,7 @@ fn generation_of_a_later_program_is_read_as_the_newest() {
         _ => Some("99"),
     };
 
-    assert_eq!(
-        Generation::of_release(variable),
-        Some(Generation::default())
-    );
+    assert_eq!(Generation::of_release(variable), Some(Generation::default()));
 }
 
 #[test]
@@ -145,50 +123,32 @@ fn django_gets_its_database_secret_files_and_migrations() {
 
 #[test]
 fn plan_names_the_command_that_installs_packages_without_its_cache() {
-    let files = [
-        ("requirements.txt", "flask\n"),
-        ("Procfile", "web: python app.py\n"),
-    ];
+    let files = [("requirements.txt", "flask\n"), ("Procfile", "web: python app.py\n")];
 
     let plan = plan_for(&files, &Existing::default());
 
-    assert_has(
-        &plan,
-        &["requirements.txt: `.venv/bin/pip install -r requirements.txt`"],
-    );
+    assert_has(&plan, &["requirements.txt: `.venv/bin/pip install -r requirements.txt`"]);
 }
 
 #[test]
 fn an_application_from_before_plans_gets_none_of_it() {
-    let text = detect_files(&django("Django\npsycopg2-binary", SETTINGS))
-        .unwrap()
-        .manifest;
+    let text = detect_files(&django("Django\npsycopg2-binary", SETTINGS)).unwrap().manifest;
     assert_has(&text, &["!postgres", "!_paasmaker", "!PAASMAKER_PLAN"]);
 }
 
 #[test]
 fn what_the_user_has_set_is_left_alone() {
-    let variables =
-        ["SECRET_KEY", "STRIPE_SECRET_KEY", "DB_HOST"].map(|name| (name.to_owned(), String::new()));
-    let existing = Existing {
-        variables: variables.into(),
-        ..Existing::default()
-    };
+    let variables = ["SECRET_KEY", "STRIPE_SECRET_KEY", "DB_HOST"].map(|name| (name.to_owned(), String::new()));
+    let existing = Existing { variables: variables.into(), ..Existing::default() };
     let plan = plan_for(&django("Django\npsycopg2-binary", SETTINGS), &existing);
     assert_has(&plan, &["!generate ", "!ask ", "!is a PostgreSQL"]);
 }
 
 #[test]
 fn a_configured_command_counts_only_if_no_file_names_a_program() {
-    let existing = Existing {
-        start_command: Some("python serve.py %(port)d".to_owned()),
-        ..Existing::default()
-    };
+    let existing = Existing { start_command: Some("python serve.py %(port)d".to_owned()), ..Existing::default() };
 
-    let unclear = plan_for(
-        &[("requirements.txt", "bottle"), ("serve.py", "")],
-        &existing,
-    );
+    let unclear = plan_for(&[("requirements.txt", "bottle"), ("serve.py", "")], &existing);
     let clear = plan_for(&django("Django", SETTINGS), &existing);
 
     assert_has(&unclear, &["python serve.py $PORT", "requirements.txt"]);
@@ -200,10 +160,7 @@ fn a_configured_command_counts_only_if_no_file_names_a_program() {
 #[test]
 fn an_existing_service_gets_the_variables() {
     let services = [("paasmaker.service.postgres".to_owned(), "main".to_owned())];
-    let existing = Existing {
-        services: services.into(),
-        ..Existing::default()
-    };
+    let existing = Existing { services: services.into(), ..Existing::default() };
     let plan = plan_for(&django("Django\npsycopg2-binary", SETTINGS), &existing);
     assert_has(&plan, &["${{services.main.hostname}}", "!is a PostgreSQL"]);
 }
@@ -215,43 +172,23 @@ fn django_with_separate_settings_uses_those_for_production() {
     files.extend([
         ("shop/settings/__init__.py", ""),
         ("shop/settings/base.py", "A = os.environ['FROM_BASE']\n"),
-        (
-            "shop/settings/local.py",
-            "from .base import *\nB = os.environ['ONLY_LOCAL']\n",
-        ),
+        ("shop/settings/local.py", "from .base import *\nB = os.environ['ONLY_LOCAL']\n"),
         ("shop/settings/production.py", "from .base import *\n"),
     ]);
-    check(
-        &files,
-        &[
-            "shop.settings.production_paasmaker",
-            "ask FROM_BASE",
-            "!ONLY_LOCAL",
-        ],
-    );
+    check(&files, &["shop.settings.production_paasmaker", "ask FROM_BASE", "!ONLY_LOCAL"]);
 }
 
 #[test]
 fn an_unused_driver_does_not_replace_sqlite() {
-    let settings = "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': BASE_DIR / 'db.sqlite3'}}\n";
-    check(
-        &django("Django\npsycopg2", settings),
-        &["data in `db.sqlite3`", "!PostgreSQL"],
-    );
+    let settings =
+        "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': BASE_DIR / 'db.sqlite3'}}\n";
+    check(&django("Django\npsycopg2", settings), &["data in `db.sqlite3`", "!PostgreSQL"]);
 }
 
 #[test]
 fn the_sqlite_file_of_flask_is_in_its_instance_directory() {
-    let app = format!(
-        "{FLASK}app.config['SQLALCHEMY_DATABASE_URI'] = 'sqlite:///shop.db'\ndb = SQLAlchemy(app)\n"
-    );
-    check(
-        &[
-            ("requirements.txt", "Flask\nFlask-SQLAlchemy"),
-            ("app.py", &app),
-        ],
-        &["`instance/shop.db`", "create_all"],
-    );
+    let app = format!("{FLASK}app.config['SQLALCHEMY_DATABASE_URI'] = 'sqlite:///shop.db'\ndb = SQLAlchemy(app)\n");
+    check(&[("requirements.txt", "Flask\nFlask-SQLAlchemy"), ("app.py", &app)], &["`instance/shop.db`", "create_all"]);
 }
 
 #[test]
@@ -274,10 +211,7 @@ fn fastapi_gets_the_fields_of_its_settings_and_its_driver() {
     check(
         &[
             ("requirements.txt", "fastapi\nalembic\nasyncpg\n"),
-            (
-                "app/main.py",
-                "app = FastAPI()\nengine = create_async_engine(settings.database_url)\n",
-            ),
+            ("app/main.py", "app = FastAPI()\nengine = create_async_engine(settings.database_url)\n"),
             ("app/config.py", config),
             ("alembic.ini", ""),
             ("alembic/versions/1.py", ""),
@@ -303,24 +237,14 @@ fn rails_and_laravel_get_their_keys_and_migrations() {
             ("config/database.yml", ""),
             ("db/schema.rb", ""),
         ],
-        &[
-            "rails db:prepare",
-            "is a PostgreSQL",
-            "generate SECRET_KEY_BASE",
-        ],
+        &["rails db:prepare", "is a PostgreSQL", "generate SECRET_KEY_BASE"],
     );
     check(
         &[
-            (
-                "composer.json",
-                r#"{"require": {"laravel/framework": "^11"}}"#,
-            ),
+            ("composer.json", r#"{"require": {"laravel/framework": "^11"}}"#),
             ("artisan", ""),
             ("public/index.php", ""),
-            (
-                "config/database.php",
-                "env('DB_CONNECTION', 'sqlite'), env('DB_HOST', '127.0.0.1')",
-            ),
+            ("config/database.php", "env('DB_CONNECTION', 'sqlite'), env('DB_HOST', '127.0.0.1')"),
             (".env.example", "DB_CONNECTION=mysql\n"),
         ],
         &[
@@ -340,10 +264,7 @@ fn an_old_flask_gets_the_libraries_of_its_time() {
         ("Flask\n", "!werkzeug<"),
         ("Flask\npasslib[bcrypt]\n", "bcrypt<4.1"),
     ] {
-        check(
-            &[("requirements.txt", requirements), ("app.py", FLASK)],
-            &[expected],
-        );
+        check(&[("requirements.txt", requirements), ("app.py", FLASK)], &[expected]);
     }
 }
 
@@ -351,10 +272,7 @@ fn an_old_flask_gets_the_libraries_of_its_time() {
 fn an_empty_package_of_settings_is_passed_over() {
     let mut files = django("Django", "");
     files.pop();
-    files.extend([
-        ("shop/settings/__init__.py", ""),
-        ("shop/settings/local.py", "DATABASES = {}\n"),
-    ]);
+    files.extend([("shop/settings/__init__.py", ""), ("shop/settings/local.py", "DATABASES = {}\n")]);
     check(&files, &["shop.settings.local_paasmaker"]);
 }
 
@@ -363,38 +281,24 @@ fn tools_get_the_options_and_libraries_that_they_need() {
     check(&[("uv.lock", ""), ("app.py", FLASK)], &["--python .venv"]);
     check(&django("Django\nmysql", ""), &["libmariadb-dev"]);
     let json = r#"{"main": "a.js", "dependencies": {"pg": "8", "drizzle-kit": "^0.20.1"}}"#;
-    check(
-        &[("package.json", json), ("a.js", "process.env.DATABASE_URL")],
-        &["push:pg"],
-    );
+    check(&[("package.json", json), ("a.js", "process.env.DATABASE_URL")], &["push:pg"]);
 }
 
 #[test]
 fn streamlit_serves_unless_the_project_has_another_server() {
-    for (main, expected) in [
-        ("import pages", "streamlit run main.py"),
-        ("import aiohttp", "`python main.py`"),
-    ] {
-        check(
-            &[("requirements.txt", "streamlit"), ("main.py", main)],
-            &[expected],
-        );
+    for (main, expected) in [("import pages", "streamlit run main.py"), ("import aiohttp", "`python main.py`")] {
+        check(&[("requirements.txt", "streamlit"), ("main.py", main)], &[expected]);
     }
 }
 
 #[test]
 fn a_running_application_keeps_its_sqlite_file_when_a_driver_is_added() {
     let kept = Some(vec!["shop.db".to_owned().try_into().unwrap()]);
-    let mut existing = Existing {
-        kept,
-        ..Existing::default()
-    };
+    let mut existing = Existing { kept, ..Existing::default() };
     let app = format!("{FLASK}url = os.getenv('DATABASE_URL', 'sqlite:///shop.db')\n");
     let files = [("requirements.txt", "Flask\npsycopg2"), ("app.py", &app)];
     assert_has(&plan_for(&files, &existing), &["data in `shop.db`"]);
-    existing
-        .services
-        .insert("paasmaker.service.postgres".to_owned(), "db".to_owned());
+    existing.services.insert("paasmaker.service.postgres".to_owned(), "db".to_owned());
     assert_has(&plan_for(&files, &existing), &["data in `shop.db`"]);
 }
 
@@ -408,19 +312,13 @@ fn a_database_elsewhere_is_not_migrated() {
             ("migrations/env.py", ""),
             ("migrations/versions/1.py", ""),
         ],
-        &[
-            "not this cluster's",
-            "!runs before each release",
-            "!is a PostgreSQL",
-        ],
+        &["not this cluster's", "!runs before each release", "!is a PostgreSQL"],
     );
 }
 
 #[test]
 fn django_keeps_settings_that_work() {
-    let settings = "DATABASES = {}\nif CLOUD:\n    ENGINE = 'django.db.backends.postgresql'\nMEDIA_ROOT = '/data/uploads'\n";
-    check(
-        &django("Django", settings),
-        &["!is a PostgreSQL", "!stores data"],
-    );
+    let settings =
+        "DATABASES = {}\nif CLOUD:\n    ENGINE = 'django.db.backends.postgresql'\nMEDIA_ROOT = '/data/uploads'\n";
+    check(&django("Django", settings), &["!is a PostgreSQL", "!stores data"]);
 }

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::runtimes::RuntimeView;
 use common::manifest;
-use project::{
-    Approach, ComposeOptions, DetectedProject, Existing, Source, Toolchains, Unknown, recognise,
-};
+use project::{Approach, ComposeOptions, DetectedProject, Existing, Source, Toolchains, Unknown, recognise};
 
 use crate::snapshots;
 
@@ -14,10 +12,7 @@ pub(crate) fn detect_files(files: &[(&str, &str)]) -> Result<DetectedProject, Un
     detect_on(files, &[])
 }
 
-pub(crate) fn detect_on(
-    files: &[(&str, &str)],
-    runtimes: &[RuntimeView],
-) -> Result<DetectedProject, Unknown> {
+pub(crate) fn detect_on(files: &[(&str, &str)], runtimes: &[RuntimeView]) -> Result<DetectedProject, Unknown> {
     detect_as(files, runtimes, Approach::Language)
 }
 
@@ -35,12 +30,7 @@ pub(crate) fn detect_with(
     approach: Approach,
     existing: Option<&Existing>,
 ) -> Result<DetectedProject, Unknown> {
-    detect_for(
-        files,
-        runtimes,
-        (approach, existing, None),
-        ComposeOptions::default(),
-    )
+    detect_for(files, runtimes, (approach, existing, None), ComposeOptions::default())
 }
 
 pub(crate) fn detect_with_toolchains(
@@ -78,9 +68,7 @@ fn detect_for(
         has_entries: &|path| paths.iter().any(|one| one.starts_with(&format!("{path}/"))),
         parse_variables: |text| {
             let pairs = text.lines().filter_map(|line| line.split_once('='));
-            Ok(pairs
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .collect())
+            Ok(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
         },
         approach,
         existing,
@@ -114,60 +102,23 @@ fn each_framework_gets_a_suitable_server() {
     let main = r#"{"main": "./bot.js"}"#;
     let go = ("main.go", "package main\n");
     let cases: [(&[(&str, &str)], &str); 16] = [
-        (
-            &[("requirements.txt", "flask"), ("app.py", flask)],
-            "gunicorn --preload --bind 0.0.0.0:$PORT app:app",
-        ),
-        (
-            &[("requirements.txt", "fastapi"), ("main.py", fastapi)],
-            "uvicorn main:api --host 0.0.0.0 --port $PORT",
-        ),
-        (
-            &[("manage.py", ""), ("shop/wsgi.py", "")],
-            "gunicorn --preload --bind 0.0.0.0:$PORT shop.wsgi",
-        ),
-        (
-            &[("requirements.txt", ""), ("server.py", "print()")],
-            "python server.py",
-        ),
+        (&[("requirements.txt", "flask"), ("app.py", flask)], "gunicorn --preload --bind 0.0.0.0:$PORT app:app"),
+        (&[("requirements.txt", "fastapi"), ("main.py", fastapi)], "uvicorn main:api --host 0.0.0.0 --port $PORT"),
+        (&[("manage.py", ""), ("shop/wsgi.py", "")], "gunicorn --preload --bind 0.0.0.0:$PORT shop.wsgi"),
+        (&[("requirements.txt", ""), ("server.py", "print()")], "python server.py"),
         (&[("package.json", start)], "npm start"),
         (&[("package.json", vite)], "document_root: \"dist\""),
         (&[("package.json", main), ("bot.js", "")], "node bot.js"),
-        (
-            &[("Gemfile", "ruby '3.1.2'"), ("config.ru", "")],
-            "bundle exec rackup",
-        ),
+        (&[("Gemfile", "ruby '3.1.2'"), ("config.ru", "")], "bundle exec rackup"),
         (&[("index.html", "")], "document_root: \".\""),
-        (
-            &[("app.rb", "require 'sinatra'")],
-            "exec ruby app.rb -o 0.0.0.0 -p $PORT",
-        ),
-        (
-            &[("composer.json", "{}"), ("public/index.php", "")],
-            "document_root: \"public\"",
-        ),
-        (
-            &[("index.php", ""), ("wp-login.php", "")],
-            "document_root: \".\"",
-        ),
-        (
-            &[("go.mod", "module example.com/shop/v2\n"), go],
-            "exec bin/shop",
-        ),
-        (
-            &[
-                ("go.mod", "module x"),
-                ("cmd/web/main.go", go.1),
-                ("cmd/tool/main.go", go.1),
-            ],
-            "exec bin/web",
-        ),
+        (&[("app.rb", "require 'sinatra'")], "exec ruby app.rb -o 0.0.0.0 -p $PORT"),
+        (&[("composer.json", "{}"), ("public/index.php", "")], "document_root: \"public\""),
+        (&[("index.php", ""), ("wp-login.php", "")], "document_root: \".\""),
+        (&[("go.mod", "module example.com/shop/v2\n"), go], "exec bin/shop"),
+        (&[("go.mod", "module x"), ("cmd/web/main.go", go.1), ("cmd/tool/main.go", go.1)], "exec bin/web"),
         (&[("pom.xml", ""), ("mvnw", "")], "-jar target/*.jar"),
         (
-            &[(
-                "src/Main.java",
-                "package shop;\nclass Main { static void main(String[] a) {} }",
-            )],
+            &[("src/Main.java", "package shop;\nclass Main { static void main(String[] a) {} }")],
             "-cp classes shop.Main",
         ),
     ];
@@ -193,36 +144,16 @@ fn procfile_decides_what_runs_and_the_language_how_it_is_built() {
 
     let detected = detect_files(&files).unwrap();
     let spec = manifest::parse(&detected.manifest).unwrap().spec;
-    let types: Vec<(&str, u32, bool)> = spec
-        .instance_types
-        .iter()
-        .map(|one| (one.name.as_str(), one.quantity, one.standalone))
-        .collect();
+    let types: Vec<(&str, u32, bool)> =
+        spec.instance_types.iter().map(|one| (one.name.as_str(), one.quantity, one.standalone)).collect();
     assert_eq!(types, [("web", 2, false), ("worker-a", 0, true)]);
     assert_eq!(spec.instance_types[0].runtime.version, "3.11");
     assert_eq!(spec.instance_types[0].env["N"], "3");
     assert_eq!(spec.release.unwrap().script.commands, ["python migrate.py"]);
-    for output in [
-        "`???`",
-        "pm scale My-shop worker-a=1",
-        "Dockerfile",
-        "`KEY` has no value",
-        "add-on `sendgrid`",
-    ] {
-        assert!(
-            detected
-                .notices()
-                .iter()
-                .any(|notice| notice.contains(output)),
-            "{output}: {detected:?}"
-        );
+    for output in ["`???`", "pm scale My-shop worker-a=1", "Dockerfile", "`KEY` has no value", "add-on `sendgrid`"] {
+        assert!(detected.notices().iter().any(|notice| notice.contains(output)), "{output}: {detected:?}");
     }
-    assert!(
-        detected
-            .reasons()
-            .iter()
-            .any(|reason| reason.starts_with("runtime.txt: python, version 3.11"))
-    );
+    assert!(detected.reasons().iter().any(|reason| reason.starts_with("runtime.txt: python, version 3.11")));
 }
 
 #[test]
@@ -234,10 +165,7 @@ fn unrecognized_project_is_refused_with_what_is_missing() {
     assert!(reason(&[("Procfile", "web: bin/shop"), ("build.sbt", "")]).contains("this is Scala"));
     assert!(reason(&[("package.json", "{\n\"a\": 1,\n}")]).starts_with("package.json:3: "));
     let both = [("backend/go.mod", ""), ("frontend/package.json", "{}")];
-    assert!(
-        reason(&both)
-            .contains("`backend` and `frontend` look like applications: run `pm deploy backend`")
-    );
+    assert!(reason(&both).contains("`backend` and `frontend` look like applications: run `pm deploy backend`"));
     let compose = "web: {build: ., ports: [80]}\njobs: {build: ., command: x}\n";
     assert!(reason(&[("compose.yml", compose)]).contains("which program `web` runs"));
     assert!(reason(&[("dotcloud.yml", ""), ("requirements.txt", "")]).contains("dotcloud.yml"));
@@ -263,11 +191,7 @@ fn dockerfile_of_an_official_image_is_carried_over() {
                 COPY . .\nRUN pip install -r requirements.txt\nEXPOSE 8000\nCMD [\"gunicorn\", \"--bind\", \"0.0.0.0:8000\", \"shop:app\"]\n";
     let compose = "services:\n  web: {build: ., ports: ['80:8000']}\n  jobs: {build: ., command: python jobs.py, environment: [SPEED=9, KEY]}\n  db: {image: postgres}\n";
 
-    let text = render(&[
-        ("Dockerfile", file),
-        ("compose.yaml", compose),
-        ("requirements.txt", ""),
-    ]);
+    let text = render(&[("Dockerfile", file), ("compose.yaml", compose), ("requirements.txt", "")]);
 
     has_all(
         &text,
@@ -282,14 +206,8 @@ fn dockerfile_of_an_official_image_is_carried_over() {
             "plugin: paasmaker.service.postgres",
         ],
     );
-    let several = [
-        ("Dockerfile", "FROM node AS a\nFROM nginx\n"),
-        ("index.html", ""),
-    ];
-    has_all(
-        &render(&several),
-        &["Dockerfile:2 is not carried over", "runtime.static"],
-    );
+    let several = [("Dockerfile", "FROM node AS a\nFROM nginx\n"), ("index.html", "")];
+    has_all(&render(&several), &["Dockerfile:2 is not carried over", "runtime.static"]);
 }
 
 #[test]
@@ -309,50 +227,23 @@ fn fly_processes_and_variables_are_carried_over() {
 
     let text = render(&[("fly.toml", file), ("package.json", "{}")]);
 
-    has_all(
-        &text,
-        &[
-            "LEVEL: \"3\"",
-            "name: jobs",
-            "standalone: true",
-            "node migrate.js",
-            "fly.toml:10: `mounts`",
-        ],
-    );
+    has_all(&text, &["LEVEL: \"3\"", "name: jobs", "standalone: true", "node migrate.js", "fly.toml:10: `mounts`"]);
     assert!(!text.contains("8080"), "{text}");
-    has_all(
-        &render(&[("fly.toml", "a = \n"), ("index.html", "")]),
-        &["fly.toml:1: "],
-    );
+    has_all(&render(&[("fly.toml", "a = \n"), ("index.html", "")]), &["fly.toml:1: "]);
 }
 
 #[test]
 fn language_versions_are_read_from_tool_files() {
     let version = |files: &[(&str, &str)]| {
-        let spec = manifest::parse(&detect_files(files).unwrap().manifest)
-            .unwrap()
-            .spec;
+        let spec = manifest::parse(&detect_files(files).unwrap().manifest).unwrap().spec;
         spec.instance_types[0].runtime.version.clone()
     };
-    let node = (
-        "package.json",
-        r#"{"main": "a.js", "engines": {"node": ">=16 <20"}}"#,
-    );
+    let node = ("package.json", r#"{"main": "a.js", "engines": {"node": ">=16 <20"}}"#);
     let node = [node, ("a.js", "")];
 
     assert_eq!(version(&node), "latest");
-    assert_eq!(
-        version(&[
-            node[0],
-            node[1],
-            (".tool-versions", "ruby 3.1\nnodejs 20.1.0\n")
-        ]),
-        "20"
-    );
-    assert_eq!(
-        version(&[node[0], node[1], ("mise.toml", "[tools]\nnode = \"22\"\n")]),
-        "22"
-    );
+    assert_eq!(version(&[node[0], node[1], (".tool-versions", "ruby 3.1\nnodejs 20.1.0\n")]), "20");
+    assert_eq!(version(&[node[0], node[1], ("mise.toml", "[tools]\nnode = \"22\"\n")]), "22");
     let php = r#"{"require": {"php": "^8.1"}}"#;
     assert_eq!(version(&[("composer.json", php), ("index.php", "")]), "8");
     let python = "[project]\nrequires-python = \">=3.10,<4\"\n";
@@ -390,14 +281,7 @@ fn services_of_a_compose_file_keep_their_names() {
 
     let text = render(&[("docker-compose.yml", compose), ("requirements.txt", "")]);
 
-    has_all(
-        &text,
-        &[
-            "gunicorn -b :$PORT site",
-            "name: flower",
-            "`api` is built from `api`",
-        ],
-    );
+    has_all(&text, &["gunicorn -b :$PORT site", "name: flower", "`api` is built from `api`"]);
 }
 
 #[test]
@@ -408,29 +292,18 @@ fn fly_toml_decides_which_process_serves_http() {
 
     let text = render(&[("fly.toml", file), image]);
 
-    has_all(
-        &text,
-        &["name: server", "gunicorn -b :$PORT a", "name: jobs"],
-    );
+    has_all(&text, &["name: server", "gunicorn -b :$PORT a", "name: jobs"]);
     assert_eq!(text.matches("standalone: true").count(), 1, "{text}");
 }
 
 #[test]
 fn name_collisions_and_invalid_schedules_are_reported() {
     let reason = detect_files(&[("Procfile", "web: a\nmail_worker: b\nmail-worker: c\n")]);
-    assert!(
-        reason
-            .unwrap_err()
-            .to_string()
-            .contains("both be called `mail-worker`")
-    );
+    assert!(reason.unwrap_err().to_string().contains("both be called `mail-worker`"));
 
     let app = r#"{"formation": {"my_worker": {"quantity": 2}}, "healthchecks": {"web": [{"path": "/"}]}, "cron": [{"schedule": "5 25 * * *", "command": "x"}]}"#;
     let text = render(&[
-        (
-            "Procfile",
-            "web: heroku-php-apache2 -F fpm.conf public/\nmy_worker: b\nrelease: c\nmigrate: d\n",
-        ),
+        ("Procfile", "web: heroku-php-apache2 -F fpm.conf public/\nmy_worker: b\nrelease: c\nmigrate: d\n"),
         ("app.json", app),
     ]);
     has_all(
@@ -452,14 +325,7 @@ fn all_30loops_processes_are_carried_over() {
 
     let text = render(&[("thirty.ini", file)]);
 
-    has_all(
-        &text,
-        &[
-            "exec python mail.py",
-            "exec gunicorn app:app",
-            "UP: \"/app/media/up\"",
-        ],
-    );
+    has_all(&text, &["exec python mail.py", "exec gunicorn app:app", "UP: \"/app/media/up\""]);
 }
 
 #[test]
@@ -473,21 +339,12 @@ fn dependencies_are_reinstalled_when_any_of_their_files_changes() {
 
     let text = render(&files);
 
-    has_all(
-        &text,
-        &[
-            "cached .venv requirements.txt limits.txt base.txt --",
-            "wsgi:app",
-        ],
-    );
+    has_all(&text, &["cached .venv requirements.txt limits.txt base.txt --", "wsgi:app"]);
 }
 
 #[test]
 fn ignored_web_server_configuration_is_reported() {
     let text = render(&[("index.html", ""), ("nginx.conf", ""), ("netlify.toml", "")]);
 
-    has_all(
-        &text,
-        &["nginx.conf is not read", "netlify.toml is not read"],
-    );
+    has_all(&text, &["nginx.conf is not read", "netlify.toml is not read"]);
 }

@@ -38,20 +38,13 @@ thread_local! {
 /// Checks the plans of the running test's next fixture. `own` is its result in its own generation.
 pub(crate) fn check(source: &Source<'_>, own: &Result<DetectedProject, Unknown>) {
     let unplanned = plan(source, None, own);
-    let [first, second, third, newest] = [
-        Generation::First,
-        Generation::Second,
-        Generation::Third,
-        Generation::default(),
-    ]
-    .map(|generation| plan(source, Some(generation), own));
+    let [first, second, third, newest] =
+        [Generation::First, Generation::Second, Generation::Third, Generation::default()]
+            .map(|generation| plan(source, Some(generation), own));
     let paths = Vec::from_iter(source.paths.iter().take(NAMED_MAX).map(String::as_str)).join(" ");
     RECORDING.with_borrow_mut(|recording| {
         recording.fixtures += 1;
-        let heading = format!(
-            "==== {} ({:?}) {paths}",
-            recording.fixtures, source.approach
-        );
+        let heading = format!("==== {} ({:?}) {paths}", recording.fixtures, source.approach);
         recording.released.extend([
             format!("{}\n{second}", heading.trim_end()),
             section("---- generation 1, compared with 2", &second, &first),
@@ -65,33 +58,19 @@ pub(crate) fn check(source: &Source<'_>, own: &Result<DetectedProject, Unknown>)
 }
 
 /// The plan or the refusal in one generation.
-fn plan(
-    source: &Source<'_>,
-    generation: Option<Generation>,
-    own: &Result<DetectedProject, Unknown>,
-) -> String {
-    let with_generation = |existing: &Existing| Existing {
-        generation: generation.unwrap_or_default(),
-        ..existing.clone()
-    };
+fn plan(source: &Source<'_>, generation: Option<Generation>, own: &Result<DetectedProject, Unknown>) -> String {
+    let with_generation =
+        |existing: &Existing| Existing { generation: generation.unwrap_or_default(), ..existing.clone() };
     let known = source.existing.or(source.compose.existing);
     let existing = with_generation(&known.cloned().unwrap_or_default());
     let of_compose = source.compose.existing.map(with_generation);
     let varied = Source {
         existing: generation.and(Some(&existing)),
-        compose: ComposeOptions {
-            existing: of_compose.as_ref(),
-            ..source.compose
-        },
+        compose: ComposeOptions { existing: of_compose.as_ref(), ..source.compose },
         ..*source
     };
-    let is_own =
-        (varied.existing, varied.compose.existing) == (source.existing, source.compose.existing);
-    let result = if is_own {
-        own.clone()
-    } else {
-        recognise(NAME, &varied)
-    };
+    let is_own = (varied.existing, varied.compose.existing) == (source.existing, source.compose.existing);
+    let result = if is_own { own.clone() } else { recognise(NAME, &varied) };
     match result {
         Ok(project) => describe(&project),
         Err(reason) => format!("refused: {reason}\n"),
@@ -100,15 +79,8 @@ fn plan(
 
 fn describe(project: &DetectedProject) -> String {
     // The variables that record the generation have their own test. Here, they would make all generations differ.
-    let is_marker = |line: &str| {
-        [PLAN, RULES, GENERATION]
-            .iter()
-            .any(|name| line.contains(&format!("{name}:")))
-    };
-    let manifest = project
-        .manifest
-        .lines()
-        .filter(|line| !line.is_empty() && !is_marker(line));
+    let is_marker = |line: &str| [PLAN, RULES, GENERATION].iter().any(|name| line.contains(&format!("{name}:")));
+    let manifest = project.manifest.lines().filter(|line| !line.is_empty() && !is_marker(line));
     let mut lines: Vec<String> = manifest.map(str::to_owned).collect();
     lines.extend(project.plan.iter().map(|item| match item.topic {
         Some(topic) => format!("[{topic:?}] {item}"),
@@ -122,10 +94,7 @@ fn describe(project: &DetectedProject) -> String {
         if line.len() > LINE_MAX_BYTES {
             let add = |sum: u32, byte: u8| sum.wrapping_mul(31).wrapping_add(byte.into());
             let checksum = line.bytes().fold(0, add);
-            *line = format!(
-                "{line:.100}… ({} bytes, checksum {checksum:08x})",
-                line.len()
-            );
+            *line = format!("{line:.100}… ({} bytes, checksum {checksum:08x})", line.len());
         }
     }
     lines.join("\n") + "\n"
@@ -135,10 +104,7 @@ fn describe(project: &DetectedProject) -> String {
 fn fields<T: Default + std::fmt::Debug>(label: &str, value: &T) -> Vec<String> {
     let all = |value: &T| {
         let mut fields: Vec<String> = Vec::new();
-        for line in format!("{value:#?}")
-            .lines()
-            .filter_map(|line| line.strip_prefix("    "))
-        {
+        for line in format!("{value:#?}").lines().filter_map(|line| line.strip_prefix("    ")) {
             if line.starts_with(char::is_alphabetic) {
                 fields.push(format!("[{label}]"));
             }
@@ -201,23 +167,11 @@ fn compare(folder: &str, actual: &str, fixtures: usize) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         result => result.unwrap(),
     };
-    let number = |line: &str| {
-        line.strip_prefix("==== ")?
-            .split(' ')
-            .next()?
-            .parse::<usize>()
-            .ok()
-    };
-    let expected: String = stored
-        .split_inclusive('\n')
-        .take_while(|line| number(line).is_none_or(|number| number <= fixtures))
-        .collect();
+    let number = |line: &str| line.strip_prefix("==== ")?.split(' ').next()?.parse::<usize>().ok();
+    let expected: String =
+        stored.split_inclusive('\n').take_while(|line| number(line).is_none_or(|number| number <= fixtures)).collect();
     let is_new_fixture = actual.strip_prefix(&stored).and_then(number).is_some();
-    let scope = if folder == "newest" || is_new_fixture {
-        "newest"
-    } else {
-        "all"
-    };
+    let scope = if folder == "newest" || is_new_fixture { "newest" } else { "all" };
     if !env::var("UPDATE_SNAPSHOTS").is_ok_and(|value| value == "all" || value == scope) {
         assert!(
             actual == expected,
@@ -235,8 +189,5 @@ fn compare(folder: &str, actual: &str, fixtures: usize) {
 
 #[test]
 fn differences_show_removed_added_and_moved_lines() {
-    assert_eq!(
-        differences("a\nb\nc\n", "b\nd\nc\na\n"),
-        "  1 - a\n  2 + d\n  3 + a\n"
-    );
+    assert_eq!(differences("a\nb\nc\n", "b\nd\nc\na\n"), "  1 - a\n  2 + d\n  3 + a\n");
 }

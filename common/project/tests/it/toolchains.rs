@@ -17,23 +17,15 @@ fn detect(files: &[(&str, &str)]) -> DetectedProject {
 /// The requests in a project's manifest, as `node 22, pnpm 10`.
 fn tools_of(detected: &DetectedProject) -> String {
     let spec = manifest::parse(&detected.manifest).unwrap().spec;
-    let tools = spec
-        .tools()
-        .into_iter()
-        .map(|tool| format!("{} {}", tool.name, tool.wanted));
+    let tools = spec.tools().into_iter().map(|tool| format!("{} {}", tool.name, tool.wanted));
     tools.collect::<Vec<_>>().join(", ")
 }
 
 const PACKAGE: (&str, &str) = ("package.json", "{}");
-const WEB: (&str, &str) = (
-    "site.csproj",
-    r#"<Project Sdk="Microsoft.NET.Sdk.Web"><TargetFramework>net8.0</TargetFramework>"#,
-);
+const WEB: (&str, &str) =
+    ("site.csproj", r#"<Project Sdk="Microsoft.NET.Sdk.Web"><TargetFramework>net8.0</TargetFramework>"#);
 const CARGO: (&str, &str) = ("Cargo.toml", "[package]\nname = 'site'");
-const GRADLE: (&str, &str) = (
-    "build.gradle",
-    "java { toolchain { languageVersion = JavaLanguageVersion.of(21) } }",
-);
+const GRADLE: (&str, &str) = ("build.gradle", "java { toolchain { languageVersion = JavaLanguageVersion.of(21) } }");
 
 /// The files of projects, and the tools that they ask for.
 #[rustfmt::skip]
@@ -66,11 +58,7 @@ const DECLARATIONS: &[(&[(&str, &str)], &str)] = &[
 #[test]
 fn every_kind_of_declaration_is_read() {
     for (files, expected) in DECLARATIONS {
-        assert_eq!(
-            tools_of(&detect(&[files, &[START][..]].concat())),
-            *expected,
-            "{files:?}"
-        );
+        assert_eq!(tools_of(&detect(&[files, &[START][..]].concat())), *expected, "{files:?}");
     }
 }
 
@@ -79,21 +67,12 @@ fn packages_in_the_lock_file_narrow_the_version_of_node() {
     let npm = r#"{"packages": {"a": {"engines": {"npm": ">=1", "node": "^20.19.0 || >=22.12.0"}}, "b": {"engines": {"node": ">=22"}}}}"#;
     let pnpm = "lockfileVersion: '9.0'\npackages:\n  a@1:\n    engines: {node: ^22.22.0 || ^24}\n";
     for (files, expected) in [
-        (
-            &[("package-lock.json", npm)][..],
-            "node ^22.12 || ^24.0 || ^26.0",
-        ),
+        (&[("package-lock.json", npm)][..], "node ^22.12 || ^24.0 || ^26.0"),
         (&[("pnpm-lock.yaml", pnpm)], "node ^22.22 || ^24.0, pnpm 9"),
         (&[("package-lock.json", npm), (".nvmrc", "20")], "node 20"),
-        (
-            &[("package-lock.json", r#"{"engines": {"node": ">= 0.8"}}"#)],
-            "node latest",
-        ),
+        (&[("package-lock.json", r#"{"engines": {"node": ">= 0.8"}}"#)], "node latest"),
     ] {
-        assert_eq!(
-            tools_of(&detect(&[files, &[START, ("package.json", "{}")]].concat())),
-            expected
-        );
+        assert_eq!(tools_of(&detect(&[files, &[START, ("package.json", "{}")]].concat())), expected);
     }
 }
 
@@ -101,43 +80,19 @@ fn packages_in_the_lock_file_narrow_the_version_of_node() {
 fn package_manager_is_found_without_a_lock_file_and_runs_the_scripts() {
     let berry = ("yarn.lock", "#\n__metadata:\n  version: 4\n");
     for (declaration, lock, tools, start) in [
-        (
-            r#""packageManager": "pnpm@11.1.0+sha512.a""#,
-            None,
-            "pnpm 11.1.0",
-            "pnpm run start",
-        ),
+        (r#""packageManager": "pnpm@11.1.0+sha512.a""#, None, "pnpm 11.1.0", "pnpm run start"),
         (
             r#""devEngines": {"packageManager": {"name": "pnpm", "version": "^12.31.0"}}"#,
             None,
             "pnpm ^12.31.0",
             "pnpm run start",
         ),
-        (
-            r#""engines": {"pnpm": ">=10"}"#,
-            None,
-            "pnpm >=10",
-            "pnpm run start",
-        ),
-        (
-            r#""packageManager": "npm@10.9.0""#,
-            None,
-            "npm 10.9.0",
-            "npm start",
-        ),
-        (
-            r#""private": true"#,
-            Some(berry),
-            "yarn 2",
-            "yarn run start",
-        ),
+        (r#""engines": {"pnpm": ">=10"}"#, None, "pnpm >=10", "pnpm run start"),
+        (r#""packageManager": "npm@10.9.0""#, None, "npm 10.9.0", "npm start"),
+        (r#""private": true"#, Some(berry), "yarn 2", "yarn run start"),
     ] {
-        let package =
-            format!(r#"{{{declaration}, "scripts": {{"start": "node main.js", "build": "tsc"}}}}"#);
-        let files: Vec<_> = lock
-            .into_iter()
-            .chain([("package.json", &*package)])
-            .collect();
+        let package = format!(r#"{{{declaration}, "scripts": {{"start": "node main.js", "build": "tsc"}}}}"#);
+        let files: Vec<_> = lock.into_iter().chain([("package.json", &*package)]).collect();
 
         let detected = detect(&files);
 
@@ -151,26 +106,15 @@ fn package_manager_is_found_without_a_lock_file_and_runs_the_scripts() {
 
 #[test]
 fn own_machine_is_preferred_while_its_version_fits_and_is_supported() {
-    let toolchains = Toolchains {
-        prefers_installed_at: Timestamp::parse("2026-12-30T00:00:00Z"),
-        ..Toolchains::default()
-    };
-    for (installed, wanted, expected) in [
-        ("24.1.0", ">=20", ""),
-        ("24.1.0", "22", "node 22"),
-        ("20.20.2", ">=20", "node >=20"),
-    ] {
-        let runtimes = [RuntimeView {
-            plugin: manifest::runtime::NODE.to_owned(),
-            version: installed.to_owned(),
-            nodes: 1,
-        }];
+    let toolchains =
+        Toolchains { prefers_installed_at: Timestamp::parse("2026-12-30T00:00:00Z"), ..Toolchains::default() };
+    for (installed, wanted, expected) in
+        [("24.1.0", ">=20", ""), ("24.1.0", "22", "node 22"), ("20.20.2", ">=20", "node >=20")]
+    {
+        let runtimes =
+            [RuntimeView { plugin: manifest::runtime::NODE.to_owned(), version: installed.to_owned(), nodes: 1 }];
 
-        let detected = detect_with_toolchains(
-            &[("server.js", ""), (".nvmrc", wanted)],
-            &runtimes,
-            toolchains,
-        );
+        let detected = detect_with_toolchains(&[("server.js", ""), (".nvmrc", wanted)], &runtimes, toolchains);
 
         assert_eq!(tools_of(&detected), expected);
     }
@@ -184,9 +128,8 @@ fn database_gets_the_version_of_its_image() {
         ("postgres:9.6", Some(14)),
         ("postgres", None),
     ] {
-        let compose = format!(
-            "services:\n  web: {{build: ., environment: {{DB_HOST: db}}}}\n  db: {{image: '{image}'}}\n"
-        );
+        let compose =
+            format!("services:\n  web: {{build: ., environment: {{DB_HOST: db}}}}\n  db: {{image: '{image}'}}\n");
 
         let detected = detect(&[("server.js", ""), ("compose.yml", &compose)]);
 
@@ -198,9 +141,7 @@ fn database_gets_the_version_of_its_image() {
 #[test]
 fn every_tool_is_in_the_manual_and_in_the_message_about_unknown_ones() {
     let manual = include_str!("../../../../docs/applications/tools.md");
-    let text = detect(&[("server.js", "")])
-        .manifest
-        .replace("    node:", "    cobol:");
+    let text = detect(&[("server.js", "")]).manifest.replace("    node:", "    cobol:");
 
     let message = manifest::parse(&text).unwrap_err()[0].message.clone();
 
@@ -215,35 +156,16 @@ fn every_tool_is_in_the_manual_and_in_the_message_about_unknown_ones() {
 
 #[test]
 fn plan_has_the_exact_version_and_its_source() {
-    let available = [(
-        "node".to_owned(),
-        vec![
-            vec![22, 11, 0],
-            vec![22, 22, 3],
-            vec![26, 10, 0],
-            vec![27, 0, 0],
-        ],
-    )];
-    let toolchains = Toolchains {
-        available: &available,
-        ..Toolchains::default()
-    };
+    let available = [("node".to_owned(), vec![vec![22, 11, 0], vec![22, 22, 3], vec![26, 10, 0], vec![27, 0, 0]])];
+    let toolchains = Toolchains { available: &available, ..Toolchains::default() };
     for (wanted, expected) in [
         ("22", ".nvmrc: Node.js 22.22.3, for `22`"),
         ("22.11.0", ".nvmrc: Node.js 22.11.0"),
-        (
-            "22.3.0",
-            ".nvmrc: Node.js 22.11.0, the nearest release to `22.3.0`",
-        ),
+        ("22.3.0", ".nvmrc: Node.js 22.11.0, the nearest release to `22.3.0`"),
         ("19", ".nvmrc: Node.js `19`"),
     ] {
-        let reasons =
-            detect_with_toolchains(&[("server.js", ""), (".nvmrc", wanted)], &[], toolchains)
-                .reasons();
+        let reasons = detect_with_toolchains(&[("server.js", ""), (".nvmrc", wanted)], &[], toolchains).reasons();
 
-        assert!(
-            reasons.iter().any(|reason| reason == expected),
-            "{reasons:?}"
-        );
+        assert!(reasons.iter().any(|reason| reason == expected), "{reasons:?}");
     }
 }

@@ -13,10 +13,8 @@ use crate::time::Span;
 const COMMON_PORTS: [u16; 5] = [80, 8080, 3000, 8000, 5000];
 
 /// The ports of other protocols that images often have: SSH, mail, DNS, HTTPS, MQTT, databases and queues.
-const OTHER_PORTS: [u16; 19] = [
-    21, 22, 25, 53, 443, 465, 587, 1025, 1883, 2222, 3306, 5432, 5672, 6379, 8443, 9443, 11211,
-    22000, 27017,
-];
+const OTHER_PORTS: [u16; 19] =
+    [21, 22, 25, 53, 443, 465, 587, 1025, 1883, 2222, 3306, 5432, 5672, 6379, 8443, 9443, 11211, 22000, 27017];
 
 /// False for a port that is known to serve another protocol than plain HTTP.
 pub fn is_http_port(port: u16) -> bool {
@@ -39,12 +37,7 @@ pub struct HealthCommand {
 /// Docker's defaults.
 impl Default for HealthCommand {
     fn default() -> Self {
-        Self {
-            arguments: Vec::new(),
-            interval: Span::seconds(30),
-            timeout: Span::seconds(30),
-            retries: 3,
-        }
+        Self { arguments: Vec::new(), interval: Span::seconds(30), timeout: Span::seconds(30), retries: 3 }
     }
 }
 
@@ -84,22 +77,13 @@ struct Healthcheck {
 }
 
 impl ImageConfig {
-    fn field<'a, T: 'a>(
-        &'a self,
-        of: impl Fn(&'a ProcessConfig) -> &'a Option<T>,
-    ) -> Option<&'a T> {
+    fn field<'a, T: 'a>(&'a self, of: impl Fn(&'a ProcessConfig) -> &'a Option<T>) -> Option<&'a T> {
         of(self.config.as_ref()?).as_ref()
     }
 
     /// The program and its arguments. As in Docker, another entrypoint drops the image's command too.
-    pub fn arguments(
-        &self,
-        entrypoint: Option<Vec<String>>,
-        command: Option<Vec<String>>,
-    ) -> Vec<String> {
-        let image_command = self
-            .field(|config| &config.cmd)
-            .filter(|_| entrypoint.as_ref().is_none_or(Vec::is_empty));
+    pub fn arguments(&self, entrypoint: Option<Vec<String>>, command: Option<Vec<String>>) -> Vec<String> {
+        let image_command = self.field(|config| &config.cmd).filter(|_| entrypoint.as_ref().is_none_or(Vec::is_empty));
         let command = command.or_else(|| image_command.cloned());
         let entrypoint = entrypoint.or_else(|| self.field(|config| &config.entrypoint).cloned());
         let words = entrypoint.into_iter().chain(command).flatten();
@@ -114,8 +98,7 @@ impl ImageConfig {
 
     /// The working directory; empty for the root.
     pub fn directory(&self) -> &str {
-        self.field(|config| &config.working_dir)
-            .map_or("", String::as_str)
+        self.field(|config| &config.working_dir).map_or("", String::as_str)
     }
 
     /// `USER[:GROUP]`; empty for root.
@@ -130,28 +113,19 @@ impl ImageConfig {
 
     /// The paths of its volumes.
     pub fn volumes(&self) -> impl Iterator<Item = &String> {
-        self.field(|config| &config.volumes)
-            .into_iter()
-            .flat_map(BTreeMap::keys)
+        self.field(|config| &config.volumes).into_iter().flat_map(BTreeMap::keys)
     }
 
     /// Its TCP ports.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
-        let exposed = self
-            .field(|config| &config.exposed_ports)
-            .into_iter()
-            .flat_map(BTreeMap::keys);
-        exposed
-            .filter_map(|port| port.trim_end_matches("/tcp").parse().ok())
-            .filter(|port| *port != 0)
+        let exposed = self.field(|config| &config.exposed_ports).into_iter().flat_map(BTreeMap::keys);
+        exposed.filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).filter(|port| *port != 0)
     }
 
     /// The port for requests: the one in its variable `PORT`, or else the exposed one that most likely serves HTTP.
     pub fn port(&self) -> Option<u16> {
         let named = self.variables().find(|(name, _)| *name == "PORT");
-        let named = named
-            .and_then(|(_, port)| port.parse().ok())
-            .filter(|port| *port != 0);
+        let named = named.and_then(|(_, port)| port.parse().ok()).filter(|port| *port != 0);
         let rank = |port: &u16| {
             let standard = COMMON_PORTS.iter().position(|standard| standard == port);
             (standard.unwrap_or(usize::MAX), !is_http_port(*port), *port)
@@ -171,18 +145,12 @@ impl ImageConfig {
         };
         let standard = HealthCommand::default();
         // More than one check per second would only keep the node busy.
-        let span = |nanoseconds: u64| {
-            (nanoseconds > 0).then_some(Span((nanoseconds / 1_000_000).max(1000)))
-        };
+        let span = |nanoseconds: u64| (nanoseconds > 0).then_some(Span((nanoseconds / 1_000_000).max(1000)));
         Some(HealthCommand {
             arguments,
             interval: span(check.interval).unwrap_or(standard.interval),
             timeout: span(check.timeout).unwrap_or(standard.timeout),
-            retries: if check.retries == 0 {
-                standard.retries
-            } else {
-                check.retries
-            },
+            retries: if check.retries == 0 { standard.retries } else { check.retries },
         })
     }
 }

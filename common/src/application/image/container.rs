@@ -108,11 +108,7 @@ pub fn fill_argument(argument: &str, variables: &BTreeMap<String, String>) -> Ve
         Part::Text(text) => quoted(text),
         Part::Reference { name, modifier } => {
             let value = fill_values(&format!("${{{name}{modifier}}}"), variables);
-            if modifier.starts_with(WORDS) {
-                value
-            } else {
-                quoted(&value)
-            }
+            if modifier.starts_with(WORDS) { value } else { quoted(&value) }
         }
     });
     // A value such as "it's" is one word.
@@ -122,17 +118,11 @@ pub fn fill_argument(argument: &str, variables: &BTreeMap<String, String>) -> Ve
 impl ImageSpec {
     /// The templates of its variables, commands and files.
     pub fn templates(&self) -> impl Iterator<Item = &String> {
-        let ContainerSpec {
-            environment,
-            contents,
-            ..
-        } = &self.container;
+        let ContainerSpec { environment, contents, .. } = &self.container;
         let health = self.health.iter().flat_map(|health| &health.arguments);
         let commands = self.entrypoint.iter().chain(&self.command).chain(health);
         let variables = environment.iter().flat_map(BTreeMap::values);
-        variables
-            .chain(commands.filter(|_| environment.is_some()))
-            .chain(contents.values())
+        variables.chain(commands.filter(|_| environment.is_some())).chain(contents.values())
     }
 
     /// The names that its templates refer to, directly or through the variables in `env`.
@@ -168,11 +158,8 @@ mod tests {
     #[test]
     fn only_a_reference_with_the_suffix_is_split_into_words() {
         let values = [("A", "--title 'my shop' -v"), ("B", "x y"), ("Q", "it's")];
-        let variables = values
-            .map(|(name, value)| (format!("{VALUE_PREFIX}{name}"), value.to_owned()))
-            .into();
-        let fill =
-            |template: &str| fill_argument(&format!("{ARGUMENT_MARKER}{template}"), &variables);
+        let variables = values.map(|(name, value)| (format!("{VALUE_PREFIX}{name}"), value.to_owned())).into();
+        let fill = |template: &str| fill_argument(&format!("{ARGUMENT_MARKER}{template}"), &variables);
 
         assert_eq!(fill("${A[@]}"), ["--title", "my shop", "-v"]);
         assert_eq!(fill("${B}=${B[@]}"), ["x y=x", "y"]);

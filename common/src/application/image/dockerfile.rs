@@ -39,12 +39,10 @@ pub struct HereDocument {
 pub fn parse(file: &str) -> Vec<Instruction> {
     let file = file.trim_start_matches('\u{feff}');
     let mut directives = file.lines().take_while(|line| line.starts_with('#'));
-    let has_backtick =
-        directives.any(|line| line.replace(' ', "").eq_ignore_ascii_case("#escape=`"));
+    let has_backtick = directives.any(|line| line.replace(' ', "").eq_ignore_ascii_case("#escape=`"));
     let escape = if has_backtick { '`' } else { '\\' };
     let mut lines = (1..).zip(file.split_inclusive('\n'));
-    let (mut instructions, mut current, mut joined) =
-        (Vec::new(), Instruction::default(), String::new());
+    let (mut instructions, mut current, mut joined) = (Vec::new(), Instruction::default(), String::new());
     while let Some((number, line)) = lines.next() {
         let is_comment = line.trim().is_empty() || line.trim_start().starts_with('#');
         if current.original.is_empty() {
@@ -66,9 +64,7 @@ pub fn parse(file: &str) -> Vec<Instruction> {
         current.split(&std::mem::take(&mut joined));
         if ["RUN", "COPY", "ADD"].contains(&current.name.as_str()) {
             let words = words(&current.arguments);
-            current.documents = words
-                .filter_map(|word| read_document(word, &mut lines))
-                .collect();
+            current.documents = words.filter_map(|word| read_document(word, &mut lines)).collect();
         }
         instructions.push(std::mem::take(&mut current));
     }
@@ -95,10 +91,7 @@ impl Instruction {
 }
 
 /// Takes the lines of the here-document that a word announces, if it announces one.
-fn read_document<'a>(
-    word: &str,
-    lines: &mut (impl Iterator<Item = (usize, &'a str)> + Clone),
-) -> Option<HereDocument> {
+fn read_document<'a>(word: &str, lines: &mut (impl Iterator<Item = (usize, &'a str)> + Clone)) -> Option<HereDocument> {
     let (strips_tabs, name) = after_operator(word)?;
     let delimiter = name.trim_start().replace(['"', '\'', '\\'], "");
     let is_spaced = name.starts_with(char::is_whitespace);
@@ -119,22 +112,13 @@ fn read_document<'a>(
         return None;
     }
     *lines = ahead;
-    Some(HereDocument {
-        word: word.to_owned(),
-        delimiter,
-        text: has_end.then_some(text),
-    })
+    Some(HereDocument { word: word.to_owned(), delimiter, text: has_end.then_some(text) })
 }
 
 /// For a word that begins like `<<`, `<<-` or `3<<`: whether it has the dash, and the rest.
 fn after_operator(word: &str) -> Option<(bool, &str)> {
-    let rest = word
-        .trim_start_matches(|character: char| character.is_ascii_digit())
-        .strip_prefix("<<")?;
-    Some(
-        rest.strip_prefix('-')
-            .map_or((false, rest), |rest| (true, rest)),
-    )
+    let rest = word.trim_start_matches(|character: char| character.is_ascii_digit()).strip_prefix("<<")?;
+    Some(rest.strip_prefix('-').map_or((false, rest), |rest| (true, rest)))
 }
 
 /// The words of a text, with their quotes and backslashes.
@@ -172,13 +156,10 @@ pub fn template(text: &str, quotes: &[char]) -> String {
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
         let is_quote = quotes.contains(&character) && quote.is_none_or(|open| open == character);
-        let escapes = |next: &char| {
-            character == '\\' && (quote.is_none() || quote == Some('"') && "\"$\\".contains(*next))
-        };
+        let escapes =
+            |next: &char| character == '\\' && (quote.is_none() || quote == Some('"') && "\"$\\".contains(*next));
         let escaped = characters.next_if(escapes);
-        if (is_quote || escaped.is_some())
-            && template.ends_with(|last: char| last.is_alphanumeric() || last == '_')
-        {
+        if (is_quote || escaped.is_some()) && template.ends_with(|last: char| last.is_alphanumeric() || last == '_') {
             // This is always empty, and ends the name of a variable, as in `"$NAME"s`.
             template.push_str("${_:+}");
         }

@@ -85,15 +85,12 @@ impl Interpolated {
                     self.text.push_str(text);
                     continue;
                 }
-                Part::Reference { .. }
-                    if depth > DEPTH_MAX || self.text.len() > RESULT_MAX_BYTES =>
-                {
+                Part::Reference { .. } if depth > DEPTH_MAX || self.text.len() > RESULT_MAX_BYTES => {
                     continue;
                 }
                 Part::Reference { name, modifier } => (name, modifier.trim_start_matches(WORDS)),
             };
-            let value =
-                value_of(name).filter(|value| !(value.is_empty() && modifier.starts_with(':')));
+            let value = value_of(name).filter(|value| !(value.is_empty() && modifier.starts_with(':')));
             match (value, modifier.trim_start_matches(':').split_at_checked(1)) {
                 (Some(_), Some(("+", other))) => {
                     self.used.push(name.to_owned());
@@ -134,9 +131,7 @@ fn reference(text: &str) -> (&str, &str, &str) {
         open == 0
     });
     // An unclosed brace takes the rest of the text, which keeps the time linear.
-    let (modifier, rest) = end
-        .and_then(|end| rest.split_at_checked(end))
-        .unwrap_or((rest, ""));
+    let (modifier, rest) = end.and_then(|end| rest.split_at_checked(end)).unwrap_or((rest, ""));
     (name, modifier, rest.strip_prefix('}').unwrap_or(rest))
 }
 
@@ -145,8 +140,7 @@ fn split_name(text: &str) -> (&str, &str) {
         return ("", text);
     }
     let end = text.find(|one: char| !one.is_ascii_alphanumeric() && one != '_');
-    end.and_then(|end| text.split_at_checked(end))
-        .unwrap_or((text, ""))
+    end.and_then(|end| text.split_at_checked(end)).unwrap_or((text, ""))
 }
 
 #[cfg(test)]
@@ -178,10 +172,7 @@ mod tests {
     fn variables_without_a_value_are_reported() {
         let result = of("$A ${B:?set it} ${C:-} $SET");
 
-        assert_eq!(
-            (result.missing, result.required),
-            (vec!["A".to_owned()], vec!["B".to_owned()])
-        );
+        assert_eq!((result.missing, result.required), (vec!["A".to_owned()], vec!["B".to_owned()]));
         assert_eq!(result.used, ["SET"]);
     }
 }

@@ -40,30 +40,20 @@ impl RegistryAccess {
     /// True if the host is on the loopback interface. As in Docker, only such registries are used without TLS.
     pub fn is_local(&self) -> bool {
         let name = self.host().split(':').next().unwrap_or_default();
-        name == "localhost"
-            || name
-                .parse()
-                .is_ok_and(|address: std::net::Ipv4Addr| address.is_loopback())
+        name == "localhost" || name.parse().is_ok_and(|address: std::net::Ipv4Addr| address.is_loopback())
     }
 }
 
 /// Normalizes the host of a registry, which people also write as a URL; none if it is not a host.
 pub fn registry_name(text: &str) -> Option<String> {
     let text = text.trim().to_ascii_lowercase();
-    let host = text
-        .split_once("://")
-        .map_or(text.as_str(), |(_, rest)| rest);
-    let host = host
-        .trim_end_matches('/')
-        .trim_end_matches("/v1")
-        .trim_end_matches("/v2");
+    let host = text.split_once("://").map_or(text.as_str(), |(_, rest)| rest);
+    let host = host.trim_end_matches('/').trim_end_matches("/v1").trim_end_matches("/v2");
     if ["index.docker.io", "registry-1.docker.io", "hub.docker.com"].contains(&host) {
         return Some(DOCKER_HUB.to_owned());
     }
     let (name, port) = host.split_once(':').unwrap_or((host, "443"));
-    let is_host = (1..=253).contains(&name.len())
-        && is_alphanumeric_or(name, "-.")
-        && port.parse::<u16>().is_ok();
+    let is_host = (1..=253).contains(&name.len()) && is_alphanumeric_or(name, "-.") && port.parse::<u16>().is_ok();
     is_host.then(|| host.to_owned())
 }
 
@@ -72,17 +62,12 @@ pub fn is_reference(text: &str) -> bool {
     let is_part = |part: &str| part.starts_with(|first: char| first.is_ascii_alphanumeric());
     text.len() <= REFERENCE_MAX_BYTES
         && text.split(['/', ':', '@']).all(is_part)
-        && text
-            .split('@')
-            .skip(1)
-            .all(|digest| digest.starts_with("sha256:"))
+        && text.split('@').skip(1).all(|digest| digest.starts_with("sha256:"))
         && is_alphanumeric_or(text, "-_./:@")
 }
 
 /// The name of an image without its tag and its digest.
 pub fn repository(image: &str) -> &str {
     let name = image.split(['@', ' ']).next().unwrap_or(image);
-    name.rsplit_once(':')
-        .filter(|(_, tag)| !tag.contains('/'))
-        .map_or(name, |(name, _)| name)
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(name, _)| name)
 }

@@ -24,14 +24,7 @@ pub const VOLUMES_MAX: usize = 64;
 const PATH_MAX_BYTES: usize = 180;
 
 /// Directories that images declare as volumes only for speed. Keeping them would tie the application to one machine.
-const DISPOSABLE: [&str; 6] = [
-    "/tmp",
-    "/run",
-    "/var/tmp",
-    "/var/run",
-    "/var/log",
-    "/var/cache",
-];
+const DISPOSABLE: [&str; 6] = ["/tmp", "/run", "/var/tmp", "/var/run", "/var/log", "/var/cache"];
 
 /// A persistent directory of an image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -47,21 +40,15 @@ pub struct Volume {
 
 /// Normalizes a path in an image; none for the root, and for a path that is relative, too long or has `..`.
 pub fn absolute_path(text: &str) -> Option<String> {
-    let names = text
-        .strip_prefix('/')?
-        .split('/')
-        .filter(|name| !["", "."].contains(name));
+    let names = text.strip_prefix('/')?.split('/').filter(|name| !["", "."].contains(name));
     let names: Vec<&str> = names.collect();
-    let is_plain =
-        text.len() <= PATH_MAX_BYTES && !text.contains(char::is_control) && !names.contains(&"..");
+    let is_plain = text.len() <= PATH_MAX_BYTES && !text.contains(char::is_control) && !names.contains(&"..");
     (is_plain && !names.is_empty()).then(|| format!("/{}", names.join("/")))
 }
 
 /// True for a volume of an image that does not persist unless the manifest lists it.
 pub fn is_disposable(path: &str) -> bool {
-    DISPOSABLE
-        .iter()
-        .any(|directory| Path::new(path).starts_with(directory))
+    DISPOSABLE.iter().any(|directory| Path::new(path).starts_with(directory))
 }
 
 impl Volume {
@@ -92,21 +79,13 @@ impl Volume {
         let Some((name, path)) = text.split_once(':').filter(|_| !text.starts_with('/')) else {
             let path = absolute_path(text)?;
             let name = format!("{owner}{}", path.replace('+', "%2B").replace('/', "+"));
-            return Some(Self {
-                name,
-                path,
-                is_file: false,
-            });
+            return Some(Self { name, path, is_file: false });
         };
         let is_name = name.len() <= PATH_MAX_BYTES
             && name.starts_with(|first: char| first.is_ascii_alphanumeric())
             && is_alphanumeric_or(name, "-_.+");
         let path = absolute_path(path).filter(|_| is_name)?;
-        Some(Self {
-            name: name.to_owned(),
-            path,
-            is_file: false,
-        })
+        Some(Self { name: name.to_owned(), path, is_file: false })
     }
 }
 
@@ -118,18 +97,10 @@ impl ImageSpec {
     /// The volumes of the image that would lose their data, because the manifest does not mention them.
     pub fn unlisted_volumes(&self, config: &ImageConfig) -> Vec<String> {
         let listed = self.volumes.iter().map(|volume| &volume.path);
-        let known: Vec<&String> = listed
-            .chain(&self.ephemeral)
-            .chain(self.files.keys())
-            .collect();
-        let paths = config
-            .volumes()
-            .filter_map(|path| absolute_path(&format!("/{path}")));
+        let known: Vec<&String> = listed.chain(&self.ephemeral).chain(self.files.keys()).collect();
+        let paths = config.volumes().filter_map(|path| absolute_path(&format!("/{path}")));
         paths
-            .filter(|path| {
-                !is_disposable(path)
-                    && !known.iter().any(|known| Path::new(path).starts_with(known))
-            })
+            .filter(|path| !is_disposable(path) && !known.iter().any(|known| Path::new(path).starts_with(known)))
             .collect()
     }
 }
@@ -141,13 +112,10 @@ impl VersionSpec {
         let has_volume = |path: &KeptPath| {
             // Workers start only when the update has ended.
             let types = self.instance_types.iter().filter(|spec| !spec.standalone);
-            let mut volumes = types
-                .filter_map(|spec| spec.runtime.image())
-                .flat_map(|image| &image.volumes);
+            let mut volumes = types.filter_map(|spec| spec.runtime.image()).flat_map(|image| &image.volumes);
             volumes.any(|volume| volume.is_named_after(path))
         };
-        let is_inherited =
-            |path: &&KeptPath| self.backs_up && !path.is_in(&self.keep) && has_volume(path);
+        let is_inherited = |path: &&KeptPath| self.backs_up && !path.is_in(&self.keep) && has_volume(path);
         earlier.iter().filter(is_inherited).cloned().collect()
     }
 
@@ -158,18 +126,13 @@ impl VersionSpec {
                 && !image.has_volume_for(path.path())
             {
                 let volume = Volume::parse(&path.to_string(), &spec.name);
-                image.volumes.extend(volume.map(|volume| Volume {
-                    is_file: !path.is_directory(),
-                    ..volume
-                }));
+                image.volumes.extend(volume.map(|volume| Volume { is_file: !path.is_directory(), ..volume }));
                 if image.volumes.len() > VOLUMES_MAX {
                     return Err(KeepError::TooMany);
                 }
             }
         }
-        self.store_volumes()
-            .then_some(())
-            .ok_or(KeepError::VolumesNameTaken)
+        self.store_volumes().then_some(()).ok_or(KeepError::VolumesNameTaken)
     }
 
     /// Adds the service that stores the volumes, if there are any. Returns false if another service has its name.
@@ -190,15 +153,7 @@ mod tests {
 
         assert_eq!(name("/var/lib//data/").as_deref(), Some("web+var+lib+data"));
         assert_eq!(name("uploads:/srv").as_deref(), Some("uploads"));
-        for text in [
-            "..:/data",
-            "a/b:/data",
-            "/",
-            "/a/../b",
-            "data",
-            "x:data",
-            ":/data",
-        ] {
+        for text in ["..:/data", "a/b:/data", "/", "/a/../b", "data", "x:data", ":/data"] {
             assert_eq!(name(text), None, "{text}");
         }
     }

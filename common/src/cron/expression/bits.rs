@@ -7,21 +7,14 @@ use super::super::pattern::{Days, MONTH_KINDS, Pattern, Unit};
 
 /// The n of `%n`.
 pub(super) fn period(field: &str) -> Option<i64> {
-    field
-        .strip_prefix('%')
-        .and_then(|period| period.parse::<u32>().ok())
-        .map(i64::from)
+    field.strip_prefix('%').and_then(|period| period.parse::<u32>().ok()).map(i64::from)
 }
 
 /// Combines the bits of the fields that croner has parsed with the periods.
 pub(super) fn pattern([minute, hour, day, month, weekday]: [&str; 5], cron: &Cron) -> Pattern {
-    let unit = |field: &str, component: &CronComponent, first: u16, cycle: i64| match period(field)
-    {
+    let unit = |field: &str, component: &CronComponent, first: u16, cycle: i64| match period(field) {
         Some(period) => Unit::Every(period),
-        None => Unit::Cycle {
-            mask: mask(component, first),
-            cycle,
-        },
+        None => Unit::Cycle { mask: mask(component, first), cycle },
     };
     let read = &cron.pattern;
     let is_open = |field: &str| matches!(field, "*" | "?") || period(field).is_some();
@@ -62,14 +55,10 @@ fn days_by_month(cron: &Cron) -> [u32; MONTH_KINDS] {
     let depends_on_length = read.days.has_modifiers() || read.days_of_week.has_modifiers();
     let weekdays = || weekdays_from(Weekday::Sunday).take(7);
     if depends_on_length {
-        let kinds = LENGTHS
-            .into_iter()
-            .flat_map(|month| weekdays().map(move |day| (month, day)));
+        let kinds = LENGTHS.into_iter().flat_map(|month| weekdays().map(move |day| (month, day)));
         table(kinds.map(|(month, first)| month_days(cron, month, first)))
     } else {
-        let rows: Vec<u32> = weekdays()
-            .map(|first| month_days(cron, longest, first))
-            .collect();
+        let rows: Vec<u32> = weekdays().map(|first| month_days(cron, longest, first)).collect();
         table(rows.into_iter().cycle())
     }
 }

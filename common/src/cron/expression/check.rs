@@ -23,9 +23,7 @@ fn period_error(period: &str) -> Option<&'static str> {
 }
 
 fn entry_error(text: &str) -> Option<&'static str> {
-    text.split(',')
-        .any(str::is_empty)
-        .then_some("a list has an empty entry")
+    text.split(',').any(str::is_empty).then_some("a list has an empty entry")
 }
 
 /// croner replaces names wherever they appear.

@@ -38,10 +38,7 @@ fn expressions_of_every_form_are_accepted() {
         "@yearly",
         "@annually",
     ] {
-        assert_eq!(
-            Schedule::parse(text).as_ref().map(Schedule::as_str),
-            Ok(text.trim())
-        );
+        assert_eq!(Schedule::parse(text).as_ref().map(Schedule::as_str), Ok(text.trim()));
     }
 }
 
@@ -97,11 +94,7 @@ fn expression_that_never_fires_is_refused() {
         "%120 1-23/2 * * *",
         "%4294967295 * * * *",
     ] {
-        assert_eq!(
-            Schedule::parse(text),
-            Err(ScheduleError::NeverFires),
-            "{text}"
-        );
+        assert_eq!(Schedule::parse(text), Err(ScheduleError::NeverFires), "{text}");
     }
 }
 

@@ -5,10 +5,8 @@ use super::Field;
 
 /// Replaces such ranges in a field with lists. Steps continue across the end.
 pub(super) fn as_lists(text: &str, field: &Field) -> String {
-    let entries: Vec<String> = text
-        .split(',')
-        .map(|entry| wrapped(entry, field).unwrap_or_else(|| entry.to_owned()))
-        .collect();
+    let entries: Vec<String> =
+        text.split(',').map(|entry| wrapped(entry, field).unwrap_or_else(|| entry.to_owned())).collect();
     entries.join(",")
 }
 
@@ -23,10 +21,7 @@ fn wrapped(entry: &str, field: &Field) -> Option<String> {
     }
     // Sunday is both 0 and 7, and is counted only once.
     let max = if field.is_weekday { 6 } else { field.max };
-    let values: Vec<String> = (first..=max)
-        .chain(field.min..=last)
-        .step_by(step)
-        .map(|value| value.to_string())
-        .collect();
+    let values: Vec<String> =
+        (first..=max).chain(field.min..=last).step_by(step).map(|value| value.to_string()).collect();
     Some(values.join(","))
 }

@@ -9,24 +9,15 @@ use super::super::tree::{Content, Scalar};
 use super::{Checker, LocatedValue};
 use crate::text::is_alphanumeric_or;
 
-pub(super) static VARIABLES: Pairs = Pairs {
-    name: variable_name,
-    value: &VARIABLE,
-};
+pub(super) static VARIABLES: Pairs = Pairs { name: variable_name, value: &VARIABLE };
 
 impl Checker<'_> {
     pub(super) fn pairs(&mut self, located: &LocatedValue<'_>, rules: &Pairs) {
         let Content::Map(entries) = &located.node.content else {
-            return self.expected_mapping(
-                located,
-                "a mapping from variables to values, such as `LOG_LEVEL: info`",
-            );
+            return self.expected_mapping(located, "a mapping from variables to values, such as `LOG_LEVEL: info`");
         };
         if entries.len() > VARIABLES_MAX {
-            let message = format!(
-                "{} variables; at most {VARIABLES_MAX} are allowed",
-                entries.len()
-            );
+            let message = format!("{} variables; at most {VARIABLES_MAX} are allowed", entries.len());
             self.report(located, message);
             return;
         }
@@ -55,21 +46,15 @@ impl Checker<'_> {
         match &located.node.content {
             Content::List(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    self.free_form(&LocatedValue {
-                        node: item,
-                        path: located.path.index(index),
-                        key: item.position,
-                    });
+                    self.free_form(&LocatedValue { node: item, path: located.path.index(index), key: item.position });
                 }
             }
             Content::Map(entries) => {
                 for entry in entries {
                     let inner = located.entry(entry);
                     if entry.key.len() > LABEL_MAX_BYTES {
-                        let message = format!(
-                            "a key of {} bytes; at most {LABEL_MAX_BYTES} are allowed",
-                            entry.key.len()
-                        );
+                        let message =
+                            format!("a key of {} bytes; at most {LABEL_MAX_BYTES} are allowed", entry.key.len());
                         self.faults.push(entry.position, &inner.path, message);
                     }
                     self.is_clean(&entry.key, entry.position, &inner.path);
@@ -86,10 +71,7 @@ impl Checker<'_> {
             self.report(located, message);
         }
         if scalar.text.len() > TEXT_MAX_BYTES {
-            let message = format!(
-                "a text of {} bytes; at most {TEXT_MAX_BYTES} are allowed",
-                scalar.text.len()
-            );
+            let message = format!("a text of {} bytes; at most {TEXT_MAX_BYTES} are allowed", scalar.text.len());
             self.report(located, message);
         }
         self.is_clean(&scalar.text, located.node.position, &located.path);
@@ -110,9 +92,7 @@ pub fn variable_name(name: &str) -> Result<(), &'static str> {
         );
     }
     if is_reserved_variable(name) {
-        return Err(
-            "is reserved: Paasmaker itself sets PORT and all variables that begin with PM_",
-        );
+        return Err("is reserved: Paasmaker itself sets PORT and all variables that begin with PM_");
     }
     Ok(())
 }

@@ -10,10 +10,7 @@ use super::is_standalone;
 /// Checks the whole document.
 pub(super) fn check(root: &Node, faults: &mut Faults) {
     let instances = root.get("instances").map(Node::items).unwrap_or_default();
-    let names: Vec<&str> = instances
-        .iter()
-        .filter_map(|one| one.get("name")?.text())
-        .collect();
+    let names: Vec<&str> = instances.iter().filter_map(|one| one.get("name")?.text()).collect();
     let check_name = |node: &Node, path: &Path, faults: &mut Faults| {
         if let Some(name) = node.text().filter(|name| !names.contains(name)) {
             let message = format!("there is no instance type {}", excerpt(name));
@@ -31,40 +28,23 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
         return;
     };
     let path = Path::root().key("application");
-    if let Some(name) = application
-        .get("release")
-        .and_then(|release| release.get("instance"))
-    {
+    if let Some(name) = application.get("release").and_then(|release| release.get("instance")) {
         check_name(name, &path.key("release").key("instance"), faults);
     }
     let has_only_images = !instances.is_empty() && instances.iter().all(|one| is_image(one));
-    for (key, hint) in [
-        ("keep", "list them under `volumes`"),
-        ("apt", "install them in a Dockerfile"),
-    ] {
+    for (key, hint) in [("keep", "list them under `volumes`"), ("apt", "install them in a Dockerfile")] {
         if let Some(entry) = application.entry(key).filter(|_| has_only_images) {
-            faults.push(
-                entry.position,
-                &path.key(key),
-                format!("this does not apply to images: {hint}"),
-            );
+            faults.push(entry.position, &path.key(key), format!("this does not apply to images: {hint}"));
         }
     }
 }
 
 pub(super) fn is_private(instance: &Node) -> bool {
-    instance
-        .get("public")
-        .and_then(Node::scalar)
-        .and_then(Scalar::boolean)
-        == Some(false)
+    instance.get("public").and_then(Node::scalar).and_then(Scalar::boolean) == Some(false)
 }
 
 pub(super) fn is_image(instance: &Node) -> bool {
-    instance
-        .get("runtime")
-        .and_then(|runtime| runtime.get("plugin")?.text())
-        == Some(IMAGE)
+    instance.get("runtime").and_then(|runtime| runtime.get("plugin")?.text()) == Some(IMAGE)
 }
 
 fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
@@ -75,16 +55,9 @@ fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
     };
     let has_network = is_image(instance)
         || instance.get("port").is_some()
-        || instance
-            .get("own_network")
-            .and_then(Node::scalar)
-            .and_then(Scalar::boolean)
-            == Some(true);
-    let parameters = instance
-        .get("runtime")
-        .and_then(|runtime| runtime.get("parameters"));
-    let has_two =
-        parameters.is_some_and(|one| one.get("image").is_some() && one.get("build").is_some());
+        || instance.get("own_network").and_then(Node::scalar).and_then(Scalar::boolean) == Some(true);
+    let parameters = instance.get("runtime").and_then(|runtime| runtime.get("parameters"));
+    let has_two = parameters.is_some_and(|one| one.get("image").is_some() && one.get("build").is_some());
     refuse(
         "runtime",
         !is_standalone(instance) && parameters.is_some_and(|one| one.get("ready").is_some()),
@@ -95,24 +68,12 @@ fn check_type(instance: &Node, path: &Path, faults: &mut Faults) {
         is_standalone(instance),
         "a standalone type has no port: use `public: false` instead of `standalone`",
     );
-    refuse(
-        "hostnames",
-        is_private(instance),
-        "a type with `public: false` has no hostnames",
-    );
+    refuse("hostnames", is_private(instance), "a type with `public: false` has no hostnames");
     refuse(
         "allow_from",
         is_standalone(instance) && !has_network,
         "a standalone type is reachable only in its own network: add `own_network: true`",
     );
-    refuse(
-        "after",
-        !has_network,
-        "only images and types with a `port` can wait for others",
-    );
-    refuse(
-        "runtime",
-        is_image(instance) && has_two,
-        "it has both an `image` and a `build`: remove one",
-    );
+    refuse("after", !has_network, "only images and types with a `port` can wait for others");
+    refuse("runtime", is_image(instance) && has_two, "it has both an `image` and a `build`: remove one");
 }

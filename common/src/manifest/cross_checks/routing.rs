@@ -27,19 +27,15 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
         for entry in instance.entries() {
             let key = entry.key.as_str();
             let needs_hostnames = PUBLIC_KEYS.contains(&key);
-            let message =
-                if is_standalone(instance) && (needs_hostnames || FORWARDING_KEYS.contains(&key)) {
-                    "routers send nothing to a standalone type"
-                } else if is_private(instance) && needs_hostnames {
-                    "a type with `public: false` has no public address"
-                } else if key == "limits"
-                    && entry.value.get("queue").is_some()
-                    && entry.value.get("concurrent").is_none()
-                {
-                    "`queue` needs a limit on `concurrent` requests"
-                } else {
-                    continue;
-                };
+            let message = if is_standalone(instance) && (needs_hostnames || FORWARDING_KEYS.contains(&key)) {
+                "routers send nothing to a standalone type"
+            } else if is_private(instance) && needs_hostnames {
+                "a type with `public: false` has no public address"
+            } else if key == "limits" && entry.value.get("queue").is_some() && entry.value.get("concurrent").is_none() {
+                "`queue` needs a limit on `concurrent` requests"
+            } else {
+                continue;
+            };
             faults.push(entry.position, &path.key(key), message);
         }
         let redirects = instance.one_or_more("redirects").filter_map(Node::text);
@@ -56,22 +52,14 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
 }
 
 fn check_routes(instance: &Node, all: &[Rc<Node>], path: &Path, faults: &mut Faults) {
-    let files = instance
-        .get("static")
-        .map(Node::entries)
-        .unwrap_or_default();
-    let mut taken: BTreeSet<&str> = files
-        .iter()
-        .map(|entry| entry.key.trim_end_matches('/'))
-        .collect();
+    let files = instance.get("static").map(Node::entries).unwrap_or_default();
+    let mut taken: BTreeSet<&str> = files.iter().map(|entry| entry.key.trim_end_matches('/')).collect();
     for (index, route) in instance.one_or_more("routes").enumerate() {
         let text = |key| route.get(key).and_then(Node::text);
         let Some((prefix, to)) = text("path").zip(text("to")) else {
             continue;
         };
-        let target = all
-            .iter()
-            .find(|one| one.get("name").and_then(Node::text) == Some(to));
+        let target = all.iter().find(|one| one.get("name").and_then(Node::text) == Some(to));
         let message = match target {
             _ if !taken.insert(prefix.trim_end_matches('/')) => {
                 format!("the path {} is already in use", excerpt(prefix))
@@ -93,28 +81,13 @@ fn check_ports(instance: &Node, taken: &mut BTreeSet<u16>, path: &Path, faults: 
             continue;
         };
         if !taken.insert(service.port) {
-            faults.push(
-                node.position,
-                path,
-                format!("port {} is already in use", service.port),
-            );
+            faults.push(node.position, path, format!("port {} is already in use", service.port));
         }
         if service.to.is_some() && !is_image(instance) && instance.get("port").is_none() {
-            faults.push(
-                node.position,
-                path,
-                "only images and types with a `port` have ports of their own: add `port`",
-            );
+            faults.push(node.position, path, "only images and types with a `port` have ports of their own: add `port`");
         }
-        if instance
-            .get("access")
-            .is_some_and(|access| access.get("login").is_some())
-        {
-            faults.notice(
-                node.position,
-                path,
-                "a login does not protect TCP ports, but `access.networks` does",
-            );
+        if instance.get("access").is_some_and(|access| access.get("login").is_some()) {
+            faults.notice(node.position, path, "a login does not protect TCP ports, but `access.networks` does");
         }
     }
 }

@@ -20,9 +20,8 @@ pub(super) fn check(root: &Node, faults: &mut Faults) {
     let instances = root.get("instances").map(Node::items).unwrap_or_default();
     for (index, instance) in instances.iter().enumerate() {
         let path = Path::root().key("instances").index(index);
-        for (key, is_broken, message) in scale_rules(instance, instances)
-            .into_iter()
-            .chain(other_rules(instance, instances))
+        for (key, is_broken, message) in
+            scale_rules(instance, instances).into_iter().chain(other_rules(instance, instances))
         {
             if let Some(entry) = instance.entry(key).filter(|_| is_broken) {
                 faults.push(entry.position, &path.key(key), message);
@@ -47,10 +46,7 @@ fn scale_rules(instance: &Node, all: &[Rc<Node>]) -> [KeyRule; 5] {
     let number = |key| value(key).and_then(Node::text).and_then(parse_integer);
     let is_worker = is_hidden(instance);
     [
-        (
-            number("max").is_some_and(|max| number("min") > Some(max)),
-            "`min` is greater than `max`",
-        ),
+        (number("max").is_some_and(|max| number("min") > Some(max)), "`min` is greater than `max`"),
         (
             number("min") == Some(0) && !(is_worker && has("url")),
             "only a worker with a `url` can have `min: 0`: use `sleep` for a type with requests",
@@ -63,75 +59,41 @@ fn scale_rules(instance: &Node, all: &[Rc<Node>]) -> [KeyRule; 5] {
             has("url") && all.iter().all(|one| is_hidden(one)),
             "no type of this application takes requests, so none can answer the `url`",
         ),
-        (
-            has("backlog") && !has("url"),
-            "`backlog` needs a `url` that returns the number of waiting and running tasks",
-        ),
+        (has("backlog") && !has("url"), "`backlog` needs a `url` that returns the number of waiting and running tasks"),
     ]
     .map(|(is_broken, message)| ("scale", is_broken, message))
 }
 
 fn other_rules(instance: &Node, all: &[Rc<Node>]) -> [KeyRule; 5] {
-    let name_of = |one: &Node| {
-        one.get("name")
-            .and_then(Node::text)
-            .unwrap_or_default()
-            .to_ascii_lowercase()
-    };
+    let name_of = |one: &Node| one.get("name").and_then(Node::text).unwrap_or_default().to_ascii_lowercase();
     let file_server = format!("{}-static", name_of(instance));
     [
-        (
-            "sleep",
-            is_hidden(instance),
-            "routers send no requests to this type, so nothing would wake it",
-        ),
-        (
-            "static",
-            is_hidden(instance),
-            "routers send no requests to this type",
-        ),
-        (
-            "static",
-            is_image(instance),
-            "the node cannot serve the files of an image",
-        ),
+        ("sleep", is_hidden(instance), "routers send no requests to this type, so nothing would wake it"),
+        ("static", is_hidden(instance), "routers send no requests to this type"),
+        ("static", is_image(instance), "the node cannot serve the files of an image"),
         (
             "static",
             all.iter().any(|one| name_of(one) == file_server),
             "another type has this type's name with `-static`, which the server of these files needs",
         ),
-        (
-            "directory",
-            is_image(instance),
-            "for an image, this is a parameter of the runtime",
-        ),
+        ("directory", is_image(instance), "for an image, this is a parameter of the runtime"),
     ]
 }
 
 fn check_files(files: &Node, path: &Path, faults: &mut Faults) {
     if !(1..=STATIC_MAX).contains(&files.entries().len()) {
-        let message =
-            format!("expected 1 to {STATIC_MAX} directories, such as {{/static: public/assets}}");
+        let message = format!("expected 1 to {STATIC_MAX} directories, such as {{/static: public/assets}}");
         return faults.push(files.position, path, message);
     }
-    let is_name =
-        |name: &str| !name.is_empty() && !name.starts_with('.') && is_alphanumeric_or(name, "-._~");
+    let is_name = |name: &str| !name.is_empty() && !name.starts_with('.') && is_alphanumeric_or(name, "-._~");
     for entry in files.entries() {
         let prefix = entry.key.trim_end_matches('/').strip_prefix('/');
         if !prefix.is_some_and(|prefix| prefix.split('/').all(is_name)) {
-            faults.push(
-                entry.position,
-                path,
-                "expected the beginning of a URL's path, such as /static",
-            );
+            faults.push(entry.position, path, "expected the beginning of a URL's path, such as /static");
         }
         let directory = entry.value.text().unwrap_or_default();
-        let relative = directory
-            .strip_prefix(DIRECTORIES)
-            .and_then(|rest| rest.strip_prefix('/'))
-            .unwrap_or(directory);
-        if (DOCUMENT_ROOT.check)(relative).is_err() || relative.trim_matches(['.', '/']).is_empty()
-        {
+        let relative = directory.strip_prefix(DIRECTORIES).and_then(|rest| rest.strip_prefix('/')).unwrap_or(directory);
+        if (DOCUMENT_ROOT.check)(relative).is_err() || relative.trim_matches(['.', '/']).is_empty() {
             let message = "expected a directory below the package's top, such as public/assets, or of a service, such as /data/uploads";
             faults.push(entry.value.position, path, message);
         }

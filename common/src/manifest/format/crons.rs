@@ -16,21 +16,9 @@ pub(in super::super) static CRON: Table = Table(&[
         "The command to run instead of a request: a program and its arguments, in a new instance.",
         Shape::Text(&rule::CRON_COMMAND),
     ),
-    Key::optional(
-        "username",
-        "The user name for HTTP basic authentication.",
-        Shape::OptionalText(&rule::USERNAME),
-    ),
-    Key::optional(
-        "password",
-        "The password for HTTP basic authentication.",
-        Shape::OptionalText(&rule::PASSWORD),
-    ),
-    Key::optional(
-        "name",
-        "The name of the cron; the uri or the command by default.",
-        Shape::Text(&rule::CRON_NAME),
-    ),
+    Key::optional("username", "The user name for HTTP basic authentication.", Shape::OptionalText(&rule::USERNAME)),
+    Key::optional("password", "The password for HTTP basic authentication.", Shape::OptionalText(&rule::PASSWORD)),
+    Key::optional("name", "The name of the cron; the uri or the command by default.", Shape::Text(&rule::CRON_NAME)),
     Key::optional(
         "method",
         "The HTTP method; GET by default.",
@@ -56,9 +44,5 @@ pub(in super::super) static CRON: Table = Table(&[
         "What happens to runs that were missed because the cluster had no leader; skip by default.",
         Shape::Word(&["skip", "once"]),
     ),
-    Key::optional(
-        "retries",
-        "How many times a failed run is retried; 0 by default.",
-        Shape::Whole(0..=10),
-    ),
+    Key::optional("retries", "How many times a failed run is retried; 0 by default.", Shape::Whole(0..=10)),
 ]);

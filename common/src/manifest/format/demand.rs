@@ -10,22 +10,10 @@ use crate::application::SLEEP_MIN;
 const LOAD: Shape = Shape::Whole(1..=1_000_000);
 
 pub(super) static SCALE: Table = Table(&[
-    Key::optional(
-        "min",
-        "The fewest instances; 1 by default.",
-        Shape::Whole(0..=QUANTITY_MAX),
-    ),
+    Key::optional("min", "The fewest instances; 1 by default.", Shape::Whole(0..=QUANTITY_MAX)),
     Key::required("max", "The most instances.", Shape::Whole(1..=QUANTITY_MAX)),
-    Key::optional(
-        "requests",
-        "The requests per second for one instance.",
-        LOAD,
-    ),
-    Key::optional(
-        "latency",
-        "The time within which 95 % of the requests should be answered.",
-        Shape::Text(&LATENCY),
-    ),
+    Key::optional("requests", "The requests per second for one instance.", LOAD),
+    Key::optional("latency", "The time within which 95 % of the requests should be answered.", Shape::Text(&LATENCY)),
     Key::optional(
         "cpu",
         "The share of `limits.cpu`, or else of one core, that an instance should use; 70% if no other load is set.",

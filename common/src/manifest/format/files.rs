@@ -8,18 +8,15 @@ const DOWNLOADS_MAX: usize = 32;
 
 pub(super) static FILES: Pairs = Pairs {
     name: |path| {
-        (is_inside(path) && !path.ends_with('/'))
-            .then_some(())
-            .ok_or("is not the path of a file in the package")
+        (is_inside(path) && !path.ends_with('/')).then_some(()).ok_or("is not the path of a file in the package")
     },
     value: &rule::VARIABLE,
 };
 
 pub(super) static TEMPLATES: Pairs = Pairs {
     name: |path| {
-        (FILES.name)(path.strip_prefix("/tmp/").unwrap_or(path)).or(Err(
-            "is not the path of a file in the package or below /tmp",
-        ))
+        (FILES.name)(path.strip_prefix("/tmp/").unwrap_or(path))
+            .or(Err("is not the path of a file in the package or below /tmp"))
     },
     value: &rule::VARIABLE,
 };
@@ -28,28 +25,17 @@ pub(super) static DOWNLOADS: List = List::new(Shape::Map(&DOWNLOAD), 0..=DOWNLOA
 
 static DOWNLOAD: Table = Table(&[
     Key::required("url", "The address of the file.", Shape::Text(&URL)),
-    Key::required(
-        "sha256",
-        "Its checksum. The build fails if the file has another.",
-        Shape::Text(&CHECKSUM),
-    ),
+    Key::required("sha256", "Its checksum. The build fails if the file has another.", Shape::Text(&CHECKSUM)),
     Key::required(
         "to",
         "Its path in the package. If that ends with a slash, a tar archive is unpacked there.",
         Shape::Text(&PATH),
     ),
-    Key::optional(
-        "architecture",
-        "Only nodes with this processor download it.",
-        Shape::Text(&ARCHITECTURE),
-    ),
+    Key::optional("architecture", "Only nodes with this processor download it.", Shape::Text(&ARCHITECTURE)),
 ]);
 
 static URL: Rule = Rule::new("an address that begins with https:// or http://", |text| {
-    require(
-        (text.starts_with("https://") || text.starts_with("http://"))
-            && !text.contains(char::is_whitespace),
-    )
+    require((text.starts_with("https://") || text.starts_with("http://")) && !text.contains(char::is_whitespace))
 });
 
 static CHECKSUM: Rule = Rule {
@@ -58,9 +44,7 @@ static CHECKSUM: Rule = Rule {
     pattern: Some("^[0-9A-Fa-f]{64}$"),
 };
 
-static PATH: Rule = Rule::new("a path in the package, without `..`", |text| {
-    require(is_inside(text))
-});
+static PATH: Rule = Rule::new("a path in the package, without `..`", |text| require(is_inside(text)));
 
 static ARCHITECTURE: Rule = Rule {
     expected: "x86_64 or aarch64",

@@ -18,21 +18,10 @@ pub(in super::super) const PYTHON_PACKAGES: &str = "paasmaker.prepare.pythonpip"
 pub(in super::super) const PERSISTENT_DIRECTORIES: &str = "paasmaker.startup.filesystemlinker";
 
 const NAME: Key = Key::optional("name", "A label for users.", Shape::Text(&rule::LABEL));
-const PLUGIN: Key = Key::required(
-    "plugin",
-    "The name of the plugin.",
-    Shape::Text(&rule::PLUGIN_NAME),
-);
-const PARAMETERS: Key = Key::optional(
-    "parameters",
-    "The parameters of the plugin.",
-    Shape::Parameters,
-);
-const VERSION: Key = Key::required(
-    "version",
-    "The version, read as text: 5.4 is \"5.4\".",
-    Shape::Text(&rule::VERSION),
-);
+const PLUGIN: Key = Key::required("plugin", "The name of the plugin.", Shape::Text(&rule::PLUGIN_NAME));
+const PARAMETERS: Key = Key::optional("parameters", "The parameters of the plugin.", Shape::Parameters);
+const VERSION: Key =
+    Key::required("version", "The version, read as text: 5.4 is \"5.4\".", Shape::Text(&rule::VERSION));
 
 /// `application.tools`.
 pub(super) static TOOLS: Pairs = Pairs {
@@ -48,18 +37,12 @@ pub(super) static TOOLS: Pairs = Pairs {
 };
 
 /// `instances[].runtime`.
-pub(in super::super) static RUNTIME: Plugin = Plugin {
-    table: &RUNTIME_TABLE,
-    known: RUNTIMES,
-    others: UnknownPlugins::Kept,
-};
+pub(in super::super) static RUNTIME: Plugin =
+    Plugin { table: &RUNTIME_TABLE, known: RUNTIMES, others: UnknownPlugins::Kept };
 
 /// `application.prepare.runtime`: only its environment is used.
-pub(in super::super) static PREPARE_RUNTIME: Plugin = Plugin {
-    table: &PREPARE_RUNTIME_TABLE,
-    known: &[],
-    others: UnknownPlugins::KeptOrNone,
-};
+pub(in super::super) static PREPARE_RUNTIME: Plugin =
+    Plugin { table: &PREPARE_RUNTIME_TABLE, known: &[], others: UnknownPlugins::KeptOrNone };
 
 /// An entry of `prepare.commands` or `startup`.
 pub(in super::super) static SCRIPT: Plugin = Plugin {
@@ -81,19 +64,15 @@ pub(in super::super) static PLACEMENT: Plugin = Plugin {
 };
 
 /// An entry of `services`.
-pub(in super::super) static SERVICE: Plugin = Plugin {
-    table: &SERVICE_TABLE,
-    known: SERVICES,
-    others: UnknownPlugins::Kept,
-};
+pub(in super::super) static SERVICE: Plugin =
+    Plugin { table: &SERVICE_TABLE, known: SERVICES, others: UnknownPlugins::Kept };
 
 static RUNTIME_TABLE: Table = Table(&[PLUGIN, VERSION, PARAMETERS, NAME]);
 
 static PREPARE_RUNTIME_TABLE: Table = Table(&[
     PLUGIN,
     VERSION,
-    PARAMETERS
-        .without_effect("only this runtime's environment is used, and it takes no parameters"),
+    PARAMETERS.without_effect("only this runtime's environment is used, and it takes no parameters"),
     NAME,
 ]);
 
@@ -159,19 +138,7 @@ static DIRECTORIES_PARAMETERS: Table = Table(&[Key::required(
 static DIRECTORIES: List = List::new(Shape::Text(&rule::DOCUMENT_ROOT), 1..=COMMANDS.max);
 
 static PLACEMENT_PARAMETERS: Table = Table(&[
-    Key::optional(
-        "tags",
-        "Tags that a node must have, with the same values.",
-        Shape::Free,
-    ),
-    Key::optional(
-        "zone",
-        "The zone that instances must run in.",
-        Shape::Text(&rule::ZONE),
-    ),
-    Key::optional(
-        "spread",
-        "What to spread instances over first; node by default.",
-        Shape::Word(&["node", "zone"]),
-    ),
+    Key::optional("tags", "Tags that a node must have, with the same values.", Shape::Free),
+    Key::optional("zone", "The zone that instances must run in.", Shape::Text(&rule::ZONE)),
+    Key::optional("spread", "What to spread instances over first; node by default.", Shape::Word(&["node", "zone"])),
 ]);

@@ -10,46 +10,18 @@ use crate::secret::SecretFormat;
 const QUESTIONS_MAX: usize = 32;
 
 pub(super) static RECIPE: Table = Table(&[
-    Key::required(
-        "name",
-        "The name under which `pm install` finds it.",
-        Shape::Text(&rule::APPLICATION_NAME),
-    ),
-    Key::required(
-        "version",
-        "The version of the program that it installs.",
-        Shape::Text(&rule::VERSION),
-    ),
+    Key::required("name", "The name under which `pm install` finds it.", Shape::Text(&rule::APPLICATION_NAME)),
+    Key::required("version", "The version of the program that it installs.", Shape::Text(&rule::VERSION)),
     Key::optional(
         "reviewed",
         "The day on which its version and the advisories were last looked at.",
         Shape::Text(&DAY),
     ),
-    Key::optional(
-        "supported_until",
-        "The day on which the security fixes for its version end.",
-        Shape::Text(&DAY),
-    ),
-    Key::optional(
-        "untried",
-        "True if it was only run with a stand-in for its program.",
-        Shape::Boolean,
-    ),
-    Key::optional(
-        "title",
-        "The name of its program, as its makers write it.",
-        Shape::Text(&rule::VARIABLE),
-    ),
-    Key::optional(
-        "description",
-        "One line for the list of recipes.",
-        Shape::Text(&rule::VARIABLE),
-    ),
-    Key::optional(
-        "questions",
-        "The settings that `pm install` asks for.",
-        Shape::List(&QUESTIONS),
-    ),
+    Key::optional("supported_until", "The day on which the security fixes for its version end.", Shape::Text(&DAY)),
+    Key::optional("untried", "True if it was only run with a stand-in for its program.", Shape::Boolean),
+    Key::optional("title", "The name of its program, as its makers write it.", Shape::Text(&rule::VARIABLE)),
+    Key::optional("description", "One line for the list of recipes.", Shape::Text(&rule::VARIABLE)),
+    Key::optional("questions", "The settings that `pm install` asks for.", Shape::List(&QUESTIONS)),
     Key::optional(
         "first_steps",
         "The text to print after the installation; ${URL}, ${APP} and the names of questions are replaced.",
@@ -62,11 +34,7 @@ static QUESTIONS: List = List::new(Shape::Map(&QUESTION), 0..=QUESTIONS_MAX);
 static QUESTION: Table = Table(&[
     Key::required("name", "The name of the setting.", Shape::Text(&NAME)),
     Key::required("prompt", "The text to show.", Shape::Text(&rule::VARIABLE)),
-    Key::optional(
-        "default",
-        "The answer if the user gives none.",
-        Shape::Text(&rule::VARIABLE),
-    ),
+    Key::optional("default", "The answer if the user gives none.", Shape::Text(&rule::VARIABLE)),
     Key::optional(
         "password",
         "True for a secret, which is generated and shown once if the user gives none.",
@@ -74,9 +42,7 @@ static QUESTION: Table = Table(&[
     ),
 ]);
 
-static DAY: Rule = Rule::new("a day such as 2027-12-31", |text| {
-    require(parse_day(text).is_some())
-});
+static DAY: Rule = Rule::new("a day such as 2027-12-31", |text| require(parse_day(text).is_some()));
 
 static NAME: Rule = Rule {
     expected: "the name of a variable",

@@ -8,9 +8,7 @@ use super::{Line, Mistake};
 use crate::text::is_alphanumeric_or;
 
 /// Characters that cannot begin a text without quotation marks.
-const SPECIAL: [char; 14] = [
-    '%', '@', '`', '*', '&', '!', '|', '>', '[', ']', '{', '}', ',', '#',
-];
+const SPECIAL: [char; 14] = ['%', '@', '`', '*', '&', '!', '|', '>', '[', ']', '{', '}', ',', '#'];
 
 /// A value and its key, as far as they are on the same line.
 struct Value<'a> {
@@ -33,9 +31,7 @@ pub(super) fn find(line: &Line<'_>, stop: Position, kind: &ErrorKind) -> Option<
         ),
         Reason::Quotes(cause, text) => {
             let quoted = quoted(text);
-            let corrected = value
-                .key
-                .map_or_else(|| quoted.clone(), |key| format!("{key}: {quoted}"));
+            let corrected = value.key.map_or_else(|| quoted.clone(), |key| format!("{key}: {quoted}"));
             format!("{cause}; write {}", advice(&corrected))
         }
     };
@@ -96,11 +92,7 @@ fn in_quotes(text: &str, mark: char) -> Option<Reason<'_>> {
 
 /// `text` in quotation marks, so that YAML reads it back unchanged.
 fn quoted(text: &str) -> String {
-    if text.contains(['"', '\\']) {
-        format!("'{}'", text.replace('\'', "''"))
-    } else {
-        format!("\"{text}\"")
-    }
+    if text.contains(['"', '\\']) { format!("'{}'", text.replace('\'', "''")) } else { format!("\"{text}\"") }
 }
 
 /// The value at a column: the rest of the line, or the part between commas and brackets.
@@ -113,11 +105,7 @@ fn value_at<'a>(line: &Line<'a>, stop: u32) -> Value<'a> {
         let part = line.text.char_indices().nth(nesting.part);
         let part = part.and_then(|(at, _)| line.text.get(at..));
         let part = part.unwrap_or_default().trim_start();
-        let skipped = line
-            .text
-            .chars()
-            .count()
-            .saturating_sub(part.chars().count());
+        let skipped = line.text.chars().count().saturating_sub(part.chars().count());
         let end = part.find([',', ']', '}']).unwrap_or(part.len());
         (line.column_after(skipped), part.get(..end).unwrap_or(part))
     };
@@ -131,11 +119,7 @@ fn value_at<'a>(line: &Line<'a>, stop: u32) -> Value<'a> {
     };
     let skipped = text.chars().count().saturating_sub(value.chars().count());
     let skipped = u32::try_from(skipped).unwrap_or(u32::MAX);
-    Value {
-        column: start.saturating_add(skipped),
-        key,
-        text: value,
-    }
+    Value { column: start.saturating_add(skipped), key, text: value }
 }
 
 /// The last quotation mark or bracket that is opened but not closed in a line, with the number of characters before

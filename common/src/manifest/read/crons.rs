@@ -17,12 +17,9 @@ const STEM_MAX_BYTES: usize = CRON_NAME_MAX_BYTES - 8;
 /// Returns the crons in the order of the manifest, with unique names.
 pub(super) fn crons(instance: &Node) -> Read<Vec<CronSpec>> {
     // Generated names must not repeat chosen ones.
-    let mut taken: BTreeSet<String> = items(instance, "crons")
-        .filter_map(|cron| cron.get("name")?.text().map(str::to_owned))
-        .collect();
-    items(instance, "crons")
-        .map(|node| cron(node, &mut taken))
-        .collect()
+    let mut taken: BTreeSet<String> =
+        items(instance, "crons").filter_map(|cron| cron.get("name")?.text().map(str::to_owned)).collect();
+    items(instance, "crons").map(|node| cron(node, &mut taken)).collect()
 }
 
 fn cron(node: &Node, taken: &mut BTreeSet<String>) -> Read<CronSpec> {
@@ -37,9 +34,7 @@ fn cron(node: &Node, taken: &mut BTreeSet<String>) -> Read<CronSpec> {
     };
     Ok(CronSpec {
         name,
-        runspec: parsed(require(node, "runspec")?, "an expression", |text| {
-            Schedule::parse(text).ok()
-        })?,
+        runspec: parsed(require(node, "runspec")?, "an expression", |text| Schedule::parse(text).ok())?,
         uri: match command {
             Some(_) => String::new(),
             None => text(target)?,
@@ -66,13 +61,8 @@ fn name_after(target: &Node, taken: &mut BTreeSet<String>) -> Read<CronName> {
     let parts: Vec<&str> = parts.filter(|word| !word.is_empty()).collect();
     let line = parts.join(" ");
     let fits = |(at, found): &(usize, char)| at.saturating_add(found.len_utf8()) <= STEM_MAX_BYTES;
-    let stem: String = line
-        .char_indices()
-        .take_while(fits)
-        .map(|(_, found)| found)
-        .collect();
-    let candidates =
-        std::iter::once(stem.clone()).chain((2_u32..).map(|number| format!("{stem}#{number}")));
+    let stem: String = line.char_indices().take_while(fits).map(|(_, found)| found).collect();
+    let candidates = std::iter::once(stem.clone()).chain((2_u32..).map(|number| format!("{stem}#{number}")));
     candidates
         .into_iter()
         .find(|candidate| taken.insert(candidate.clone()))
@@ -110,14 +100,9 @@ fn missed(word: &str) -> Option<MissedPolicy> {
 }
 
 fn keyword<T>(node: &Node, key: &str, default: T, read: fn(&str) -> Option<T>) -> Read<T> {
-    node.get(key).map_or(Ok(default), |value| {
-        parsed(value, "one of the allowed words", read)
-    })
+    node.get(key).map_or(Ok(default), |value| parsed(value, "one of the allowed words", read))
 }
 
 fn optional_text(node: &Node, key: &str) -> Read<Option<String>> {
-    node.get(key)
-        .filter(|value| !value.is_null())
-        .map(text)
-        .transpose()
+    node.get(key).filter(|value| !value.is_null()).map(text).transpose()
 }

@@ -14,20 +14,11 @@ const PARTIAL: &str = ".pm-download";
 
 /// The script; none if the application has neither key.
 pub(super) fn script(application: &Node) -> Read<Option<ShellScript>> {
-    let mut commands = items(application, "downloads")
-        .map(download)
-        .collect::<Read<Vec<_>>>()?;
-    for entry in application
-        .get("files")
-        .map(Node::entries)
-        .unwrap_or_default()
-    {
+    let mut commands = items(application, "downloads").map(download).collect::<Read<Vec<_>>>()?;
+    for entry in application.get("files").map(Node::entries).unwrap_or_default() {
         let (path, content) = (quoted(&format!("./{}", entry.key)), text(&entry.value)?);
         let mode = if content.starts_with("#!") { 755 } else { 644 };
-        commands.push(format!(
-            "printf %s {} | install -D -m {mode} /dev/stdin {path}",
-            quoted(&content)
-        ));
+        commands.push(format!("printf %s {} | install -D -m {mode} /dev/stdin {path}", quoted(&content)));
     }
     Ok((!commands.is_empty()).then_some(ShellScript { commands }))
 }
@@ -48,10 +39,9 @@ fn download(node: &Node) -> Read<String> {
         quoted(FETCH)
     );
     Ok(match node.get("architecture") {
-        Some(architecture) => format!(
-            "if [ \"$(uname -m)\" = {} ]; then\n{commands}\nfi",
-            quoted(&text(architecture)?)
-        ),
+        Some(architecture) => {
+            format!("if [ \"$(uname -m)\" = {} ]; then\n{commands}\nfi", quoted(&text(architecture)?))
+        }
         None => commands,
     })
 }
@@ -92,8 +82,7 @@ fn shell_word(part: Part<'_>) -> String {
         Part::Text(text) => quoted(text),
         Part::Reference { name, modifier } => {
             let mut operators = [":-", ":+", ":?", "-", "+", "?"].into_iter();
-            let known =
-                operators.find_map(|operator| Some((operator, modifier.strip_prefix(operator)?)));
+            let known = operators.find_map(|operator| Some((operator, modifier.strip_prefix(operator)?)));
             let (operator, text) = known.unwrap_or(("-", ""));
             format!("${{{name}{operator}{}}}", quoted(text))
         }

@@ -5,8 +5,7 @@ use super::super::tree::Node;
 use super::{Read, boolean, integer, items, name, parse_list, require, span, text, texts};
 use crate::application::SandboxSpec;
 use crate::application::image::{
-    ContainerSpec, HealthCommand, ImageSource, ImageSpec, Readiness, RestartPolicy, Volume,
-    absolute_path,
+    ContainerSpec, HealthCommand, ImageSource, ImageSpec, Readiness, RestartPolicy, Volume, absolute_path,
 };
 use crate::id::{ApplicationName, InstanceTypeName};
 use crate::launch;
@@ -21,10 +20,7 @@ pub(super) fn image(parameters: &Node, owner: &InstanceTypeName) -> Read<ImageSp
     Ok(ImageSpec {
         source: match parameters.get("build") {
             Some(build) => dockerfile(build)?,
-            None => ImageSource::Registry {
-                reference: text(require(parameters, "image")?)?,
-                digest: None,
-            },
+            None => ImageSource::Registry { reference: text(require(parameters, "image")?)?, digest: None },
         },
         entrypoint: optional("entrypoint")?,
         command: optional(LAUNCH_COMMAND)?,
@@ -53,9 +49,7 @@ fn container(parameters: &Node) -> Read<ContainerSpec> {
     Ok(ContainerSpec {
         environment: parameters.get("environment").map(texts).transpose()?,
         inherits: boolean(parameters, "inherit")?,
-        contents: contents
-            .filter_map(|(path, text)| Some((absolute_path(&path)?, text)))
-            .collect(),
+        contents: contents.filter_map(|(path, text)| Some((absolute_path(&path)?, text))).collect(),
         read_only: parse_list(parameters, "read_only", absolute_path)?,
         restart: match word("restart") {
             Some("never") => RestartPolicy::Never,
@@ -68,19 +62,14 @@ fn container(parameters: &Node) -> Read<ContainerSpec> {
 }
 
 fn dockerfile(build: &Node) -> Read<ImageSource> {
-    let text_or =
-        |key, default: &'static str| build.get(key).and_then(Node::text).unwrap_or(default);
+    let text_or = |key, default: &'static str| build.get(key).and_then(Node::text).unwrap_or(default);
     let context = text_or("context", ".").trim_end_matches('/');
     let file = format!("{context}/{}", text_or("dockerfile", "Dockerfile"));
     Ok(ImageSource::Dockerfile {
         context: context.to_owned(),
         file: file.trim_start_matches("./").to_owned(),
         target: build.get("target").map(text).transpose()?,
-        arguments: build
-            .get("args")
-            .map(texts)
-            .transpose()?
-            .unwrap_or_default(),
+        arguments: build.get("args").map(texts).transpose()?.unwrap_or_default(),
     })
 }
 
@@ -98,14 +87,10 @@ fn health(node: &Node) -> Read<HealthCommand> {
 /// Reads the keys of a type's network.
 pub(super) fn sandbox(instance: &Node) -> Read<SandboxSpec> {
     Ok(SandboxSpec {
-        port: u16::try_from(integer(instance, "port", 0)?)
-            .ok()
-            .filter(|port| *port != 0),
+        port: u16::try_from(integer(instance, "port", 0)?).ok().filter(|port| *port != 0),
         is_private: instance.get("public").is_some() && !boolean(instance, "public")?,
         aliases: items(instance, "aliases").map(text).collect::<Read<_>>()?,
-        after: items(instance, "after")
-            .map(|node| name(node, InstanceTypeName::parse))
-            .collect::<Read<_>>()?,
+        after: items(instance, "after").map(|node| name(node, InstanceTypeName::parse)).collect::<Read<_>>()?,
         has_apt: false,
         has_own_network: boolean(instance, "own_network")?,
         allow_from: items(instance, "allow_from")

@@ -26,16 +26,11 @@ pub(in super::super) fn recipe(root: &Node) -> Read<Option<Recipe>> {
         id: RecipeVersion {
             name: name(require(node, "name")?, ApplicationName::parse)?,
             version: text(require(node, "version")?)?,
-            supported_until: optional(node, "supported_until")?
-                .as_deref()
-                .and_then(parse_day),
+            supported_until: optional(node, "supported_until")?.as_deref().and_then(parse_day),
         },
         reviewed: optional(node, "reviewed")?.as_deref().and_then(parse_day),
         is_untried: boolean(node, "untried")?,
-        title: text(
-            node.get("title")
-                .map_or_else(|| require(node, "name"), Ok)?,
-        )?,
+        title: text(node.get("title").map_or_else(|| require(node, "name"), Ok)?)?,
         description: optional(node, "description")?.unwrap_or_default(),
         questions: questions.collect::<Read<_>>()?,
         first_steps: optional(node, "first_steps")?.unwrap_or_default(),
@@ -48,9 +43,7 @@ pub(in super::super) fn secrets(root: &Node) -> Read<BTreeMap<String, SecretForm
     let entries = all.map(Node::entries).unwrap_or_default().iter();
     entries
         .map(|entry| {
-            let format = text(&entry.value)?
-                .parse()
-                .map_err(|()| unreadable(&entry.value, SecretFormat::EXPECTED))?;
+            let format = text(&entry.value)?.parse().map_err(|()| unreadable(&entry.value, SecretFormat::EXPECTED))?;
             Ok((entry.key.clone(), format))
         })
         .collect()

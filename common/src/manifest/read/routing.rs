@@ -16,9 +16,7 @@ pub(super) fn rules(instance: &Node) -> Read<RulesSpec> {
     let redirects = instance.one_or_more("redirects").filter_map(Node::text);
     let mut tcp = parse_list(instance, "tcp", |text| TcpService::parse(text).ok())?;
     let own_port = integer(instance, "port", 0)?;
-    let is_tcp = tcp
-        .iter()
-        .any(|one| one.to.is_none_or(|to| u32::from(to) == own_port));
+    let is_tcp = tcp.iter().any(|one| one.to.is_none_or(|to| u32::from(to) == own_port));
     // If one port needs a preamble, all get one. Otherwise, a client could send its own.
     if tcp.iter().any(|one| one.to.is_some()) {
         for service in &mut tcp {
@@ -37,30 +35,19 @@ pub(super) fn rules(instance: &Node) -> Read<RulesSpec> {
                 None | Some("http1") => BackendProtocol::Http1,
                 Some(_) => BackendProtocol::Http2,
             },
-            limits: instance
-                .get("limits")
-                .map(limits)
-                .transpose()?
-                .unwrap_or_default(),
+            limits: instance.get("limits").map(limits).transpose()?.unwrap_or_default(),
             sticky: boolean(instance, "sticky")?,
             compress: boolean(instance, "compress")?,
-            routes_from: parse_list(instance, "routes_from", |text| {
-                ApplicationName::parse(text).ok()
-            })?,
+            routes_from: parse_list(instance, "routes_from", |text| ApplicationName::parse(text).ok())?,
         },
     })
 }
 
 fn route(node: &Node) -> Read<PathRoute> {
     Ok(PathRoute {
-        path: text(require(node, "path")?)?
-            .trim_end_matches('/')
-            .to_owned(),
+        path: text(require(node, "path")?)?.trim_end_matches('/').to_owned(),
         to: name(require(node, "to")?, InstanceTypeName::parse)?,
-        application: node
-            .get("application")
-            .map(|node| name(node, ApplicationName::parse))
-            .transpose()?,
+        application: node.get("application").map(|node| name(node, ApplicationName::parse)).transpose()?,
         strip: boolean(node, "strip")?,
     })
 }

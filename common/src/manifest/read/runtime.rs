@@ -14,18 +14,11 @@ pub(super) fn program(node: &Node, owner: &InstanceTypeName) -> Read<RuntimeSpec
     let parameters = node.get("parameters");
     let parameter = |key| parameters.filter(|_| has_parameter(&plugin, key))?.get(key);
     let program = if plugin == runtime::IMAGE {
-        Program::Image(Box::new(super::image::image(
-            require(node, "parameters")?,
-            owner,
-        )?))
+        Program::Image(Box::new(super::image::image(require(node, "parameters")?, owner)?))
     } else if let Some(command) = parameter(LAUNCH_COMMAND) {
-        Program::Command {
-            launch_command: text(command)?,
-        }
+        Program::Command { launch_command: text(command)? }
     } else if let Some(root) = parameter(DOCUMENT_ROOT) {
-        Program::Static {
-            document_root: text(root)?,
-        }
+        Program::Static { document_root: text(root)? }
     } else {
         Program::Unsupported
     };
@@ -37,9 +30,7 @@ fn runtime(node: &Node, program: Program) -> Read<RuntimeSpec> {
     let version = text(require(node, "version")?)?;
     Ok(RuntimeSpec {
         version: runtime::version(&text(plugin)?, &version).to_owned(),
-        plugin: name(plugin, |text| {
-            PluginName::parse(runtime::current_name(text))
-        })?,
+        plugin: name(plugin, |text| PluginName::parse(runtime::current_name(text)))?,
         program,
         tools: Vec::new(),
     })
@@ -48,10 +39,7 @@ fn runtime(node: &Node, program: Program) -> Read<RuntimeSpec> {
 /// Reads `application.tools`, in the order in which they are fetched.
 pub(super) fn tools(node: &Node) -> Read<Vec<ToolSpec>> {
     let all = texts(node)?;
-    let mut tools: Vec<ToolSpec> = all
-        .iter()
-        .map(|(name, wanted)| ToolSpec::new(name, wanted))
-        .collect();
+    let mut tools: Vec<ToolSpec> = all.iter().map(|(name, wanted)| ToolSpec::new(name, wanted)).collect();
     tools.sort_by_key(|spec| Tool::rank(&spec.name));
     Ok(tools)
 }

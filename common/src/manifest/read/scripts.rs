@@ -10,10 +10,7 @@ pub(super) fn python_packages(parameters: &Node) -> Read<Vec<String>> {
     let file = parameters.get("requirements_name");
     let file = file.map_or_else(|| Ok("requirements.txt".to_owned()), text)?;
     let directory = quoted(&text(require(parameters, "virtualenv_name")?)?);
-    Ok(vec![
-        format!("python3 -m venv {directory}"),
-        format!("{directory}/bin/pip install -r {}", quoted(&file)),
-    ])
+    Ok(vec![format!("python3 -m venv {directory}"), format!("{directory}/bin/pip install -r {}", quoted(&file))])
 }
 
 /// Replaces directories with links to the files of a service. The package's own files are copied there once; later

@@ -18,9 +18,7 @@ const COOLDOWN: Span = Span::seconds(300);
 const FILE_SERVERS_MAX: u32 = 2;
 
 pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
-    let has_load = ["requests", "latency", "url"]
-        .iter()
-        .any(|key| node.get(key).is_some());
+    let has_load = ["requests", "latency", "url"].iter().any(|key| node.get(key).is_some());
     Ok(ScaleSpec {
         min: integer(node, "min", 1)?,
         max: integer(node, "max", 1)?,
@@ -35,29 +33,15 @@ pub(super) fn scale(node: &Node) -> Read<ScaleSpec> {
 
 /// The type that serves the `static` files of another. It has the same startup commands, which may write them.
 pub(super) fn file_server(node: &Node, of: &InstanceTypeSpec) -> Read<InstanceTypeSpec> {
-    let name = InstanceTypeName::parse(&format!("{}-static", of.name)).map_err(|_| {
-        unreadable(
-            node,
-            "a shorter name of the instance type, because `-static` is added to it",
-        )
-    })?;
-    let directories = node.entries().iter().map(|entry| {
-        Ok((
-            entry.key.trim_end_matches('/').to_owned(),
-            text(&entry.value)?,
-        ))
-    });
+    let name = InstanceTypeName::parse(&format!("{}-static", of.name))
+        .map_err(|_| unreadable(node, "a shorter name of the instance type, because `-static` is added to it"))?;
+    let directories =
+        node.entries().iter().map(|entry| Ok((entry.key.trim_end_matches('/').to_owned(), text(&entry.value)?)));
     Ok(InstanceTypeSpec {
         name,
         quantity: of.quantity.clamp(1, FILE_SERVERS_MAX),
-        static_files: Some(StaticFiles {
-            of: of.name.clone(),
-            directories: directories.collect::<Read<_>>()?,
-        }),
-        sandbox: SandboxSpec {
-            has_apt: of.sandbox.has_apt,
-            ..SandboxSpec::default()
-        },
+        static_files: Some(StaticFiles { of: of.name.clone(), directories: directories.collect::<Read<_>>()? }),
+        sandbox: SandboxSpec { has_apt: of.sandbox.has_apt, ..SandboxSpec::default() },
         // Only its startup commands could disturb another version.
         exclusive: of.exclusive && (!of.leased || !of.startup.is_empty()),
         leased: of.leased && !of.startup.is_empty(),

@@ -44,14 +44,7 @@ const CLIENT: ClientPrograms = ClientPrograms {
         ]
     },
     shell: &["mysql", "--default-character-set=utf8mb4"],
-    query: &[
-        "mysql",
-        "--default-character-set=utf8mb4",
-        "--batch",
-        "--raw",
-        "--skip-column-names",
-        "--execute",
-    ],
+    query: &["mysql", "--default-character-set=utf8mb4", "--batch", "--raw", "--skip-column-names", "--execute"],
     tables: "SELECT CONCAT('`', REPLACE(table_name, '`', '``'), '`') FROM information_schema.tables \
              WHERE table_schema = DATABASE() AND table_type NOT IN ('VIEW', 'SEQUENCE') \
              AND LOCATE(CHAR(10), table_name) = 0",

@@ -58,14 +58,7 @@ const CLIENT: ClientPrograms = ClientPrograms {
     ],
     arguments: |_| Vec::new(),
     shell: &["psql"],
-    query: &[
-        "psql",
-        "--no-psqlrc",
-        "--quiet",
-        "--no-align",
-        "--tuples-only",
-        "--command",
-    ],
+    query: &["psql", "--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--command"],
     tables: "SELECT format('%I.%I', nspname, relname) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
              WHERE relkind = 'r' AND nspname NOT IN ('pg_catalog', 'information_schema') \
              AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') \
@@ -78,12 +71,5 @@ const CLIENT: ClientPrograms = ClientPrograms {
         // Another session may have left a transaction open.
         "--lock-wait-timeout=60s",
     ],
-    import: &[
-        "psql",
-        "--no-psqlrc",
-        "--quiet",
-        "--set=ON_ERROR_STOP=1",
-        "--echo-errors",
-        "--output=/dev/null",
-    ],
+    import: &["psql", "--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--echo-errors", "--output=/dev/null"],
 };

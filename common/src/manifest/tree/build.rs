@@ -24,20 +24,13 @@ pub(in super::super) fn build(text: &str, faults: &mut Faults) -> Option<Rc<Node
 }
 
 /// Does the same for a document that may be `factor` times as large as a manifest.
-pub(in super::super) fn build_larger(
-    text: &str,
-    factor: usize,
-    faults: &mut Faults,
-) -> Option<Rc<Node>> {
+pub(in super::super) fn build_larger(text: &str, factor: usize, faults: &mut Faults) -> Option<Rc<Node>> {
     read(text, Builder::new(faults, factor))
 }
 
 /// Does the same for the file of another program, which may have the tags of compose files.
 pub(in super::super) fn build_foreign(text: &str, faults: &mut Faults) -> Option<Rc<Node>> {
-    let builder = Builder {
-        allows_merge_tags: true,
-        ..Builder::new(faults, 1)
-    };
+    let builder = Builder { allows_merge_tags: true, ..Builder::new(faults, 1) };
     read(text, builder)
 }
 
@@ -55,14 +48,13 @@ fn read(text: &str, mut builder: Builder<'_>) -> Option<Rc<Node>> {
             Err(error) => Err(syntax_error(&error, text)),
         };
         if let Err(stop) = outcome {
-            builder
-                .faults
-                .push(stop.position, &Path::root(), stop.message);
+            builder.faults.push(stop.position, &Path::root(), stop.message);
             return None;
         }
     }
     for (position, path) in std::mem::take(&mut builder.marked).into_values() {
-        let message = "`&` defines an anchor that nothing refers to; text that begins with `&` must be in quotation marks";
+        let message =
+            "`&` defines an anchor that nothing refers to; text that begins with `&` must be in quotation marks";
         builder.faults.notice(position, &path, message);
     }
     builder.root
@@ -91,16 +83,10 @@ fn syntax_error(error: &ScanError, text: &str) -> FatalFault {
         };
     }
     if matches!(kind, ErrorKind::RecursionLimitExceeded) {
-        return FatalFault {
-            position: position_of(error.marker()),
-            message: too_deep(),
-        };
+        return FatalFault { position: position_of(error.marker()), message: too_deep() };
     }
     let mistake = mistake::find(text, position_of(error.marker()), kind);
-    FatalFault {
-        position: mistake.position,
-        message: format!("this is not YAML: {}", mistake.message),
-    }
+    FatalFault { position: mistake.position, message: format!("this is not YAML: {}", mistake.message) }
 }
 
 /// The first tab that indents a line, starting at `line`: the parser sometimes reports the tab only on the next line.
@@ -108,15 +94,10 @@ fn indenting_tab(text: &str, line: usize) -> Option<Position> {
     let lines = (1..).zip(text.lines()).skip(line.saturating_sub(1));
     let mut lines = lines.filter(|(_, text)| !text.trim().is_empty());
     lines.find_map(|(number, text)| {
-        let indentation = text
-            .chars()
-            .take_while(|character| " \t".contains(*character));
+        let indentation = text.chars().take_while(|character| " \t".contains(*character));
         let mut columns = (1..).zip(indentation);
         let (column, _) = columns.find(|(_, character)| *character == '\t')?;
-        Some(Position {
-            line: number,
-            column,
-        })
+        Some(Position { line: number, column })
     })
 }
 
@@ -126,10 +107,7 @@ fn too_deep() -> String {
 
 fn position_of(marker: &Marker) -> Position {
     let to_u32 = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    Position {
-        line: to_u32(marker.line().max(1)),
-        column: to_u32(marker.col().saturating_add(1)),
-    }
+    Position { line: to_u32(marker.line().max(1)), column: to_u32(marker.col().saturating_add(1)) }
 }
 
 /// A mapping or list whose end has not been reached.
@@ -143,12 +121,7 @@ struct Frame {
 
 enum OpenCollection {
     List(Vec<Rc<Node>>),
-    Map {
-        entries: Vec<Entry>,
-        lines: BTreeMap<String, u32>,
-        key: Option<Key>,
-        merges: Vec<Rc<Node>>,
-    },
+    Map { entries: Vec<Entry>, lines: BTreeMap<String, u32>, key: Option<Key>, merges: Vec<Rc<Node>> },
 }
 
 /// A key whose value has not been reached.
@@ -198,44 +171,21 @@ impl<'faults> Builder<'faults> {
                 if anchor != 0 {
                     self.marked.insert(anchor, (position, self.path()));
                 }
-                let scalar = Scalar {
-                    text: text.into_owned(),
-                    plain: tag.is_plain(style),
-                };
-                let cost = Cost {
-                    nodes: 1,
-                    bytes: scalar.text.len(),
-                    height: 0,
-                };
+                let scalar = Scalar { text: text.into_owned(), plain: tag.is_plain(style) };
+                let cost = Cost { nodes: 1, bytes: scalar.text.len(), height: 0 };
                 self.spend(cost, position)?;
                 let content = Content::Scalar(scalar);
-                self.insert_new(
-                    Node {
-                        position,
-                        merge_tag,
-                        content,
-                        cost,
-                    },
-                    anchor,
-                );
+                self.insert_new(Node { position, merge_tag, content, cost }, anchor);
                 Ok(())
             }
             Event::SequenceStart(_, anchor, tag) => {
                 let (_, merge_tag) = self.tags(tag.as_deref(), position);
-                self.push(
-                    position,
-                    (anchor, merge_tag),
-                    OpenCollection::List(Vec::new()),
-                )
+                self.push(position, (anchor, merge_tag), OpenCollection::List(Vec::new()))
             }
             Event::MappingStart(_, anchor, tag) => {
                 let (_, merge_tag) = self.tags(tag.as_deref(), position);
-                let collection = OpenCollection::Map {
-                    entries: Vec::new(),
-                    lines: BTreeMap::new(),
-                    key: None,
-                    merges: Vec::new(),
-                };
+                let collection =
+                    OpenCollection::Map { entries: Vec::new(), lines: BTreeMap::new(), key: None, merges: Vec::new() };
                 self.push(position, (anchor, merge_tag), collection)
             }
             Event::SequenceEnd | Event::MappingEnd => self.pop(),
@@ -247,16 +197,11 @@ impl<'faults> Builder<'faults> {
 
     /// Where to put the next value.
     fn path(&self) -> Path {
-        self.open
-            .iter()
-            .fold(Path::root(), |path, frame| match &frame.collection {
-                OpenCollection::List(items) => path.index(items.len()),
-                OpenCollection::Map {
-                    key: Some(Key::Named(key, _)),
-                    ..
-                } => path.key(key),
-                OpenCollection::Map { .. } => path,
-            })
+        self.open.iter().fold(Path::root(), |path, frame| match &frame.collection {
+            OpenCollection::List(items) => path.index(items.len()),
+            OpenCollection::Map { key: Some(Key::Named(key, _)), .. } => path.key(key),
+            OpenCollection::Map { .. } => path,
+        })
     }
 
     /// Reads a tag, and reports an unknown one.
@@ -278,7 +223,8 @@ impl<'faults> Builder<'faults> {
         if self.documents > 1 {
             return Err(FatalFault {
                 position,
-                message: "a second document begins here, but only one is allowed; remove `---` and the other document".to_owned(),
+                message: "a second document begins here, but only one is allowed; remove `---` and the other document"
+                    .to_owned(),
             });
         }
         Ok(())
@@ -292,10 +238,7 @@ impl<'faults> Builder<'faults> {
             return stop(too_deep());
         }
         if self.spent.nodes > self.nodes_max {
-            return stop(format!(
-                "the document has more than {} values, with all aliases expanded",
-                self.nodes_max
-            ));
+            return stop(format!("the document has more than {} values, with all aliases expanded", self.nodes_max));
         }
         if self.spent.bytes > self.bytes_max {
             return stop(format!(
@@ -312,19 +255,9 @@ impl<'faults> Builder<'faults> {
         (anchor, merge_tag): (usize, Option<MergeTag>),
         collection: OpenCollection,
     ) -> Result<(), FatalFault> {
-        let cost = Cost {
-            nodes: 1,
-            bytes: 0,
-            height: 1,
-        };
+        let cost = Cost { nodes: 1, bytes: 0, height: 1 };
         self.spend(cost, position)?;
-        self.open.push(Frame {
-            position,
-            anchor,
-            merge_tag,
-            cost,
-            collection,
-        });
+        self.open.push(Frame { position, anchor, merge_tag, cost, collection });
         Ok(())
     }
 
@@ -335,33 +268,15 @@ impl<'faults> Builder<'faults> {
         let mut cost = frame.cost;
         let content = match frame.collection {
             OpenCollection::List(items) => Content::List(items),
-            OpenCollection::Map {
-                mut entries,
-                mut lines,
-                merges,
-                key: _,
-            } => {
+            OpenCollection::Map { mut entries, mut lines, merges, key: _ } => {
                 for merged in &merges {
-                    cost = cost.with_sibling(self.merge(
-                        merged,
-                        &mut entries,
-                        &mut lines,
-                        frame.position,
-                    )?);
+                    cost = cost.with_sibling(self.merge(merged, &mut entries, &mut lines, frame.position)?);
                 }
                 Content::Map(entries)
             }
         };
         let position = frame.position;
-        self.insert_new(
-            Node {
-                position,
-                merge_tag: frame.merge_tag,
-                content,
-                cost,
-            },
-            frame.anchor,
-        );
+        self.insert_new(Node { position, merge_tag: frame.merge_tag, content, cost }, frame.anchor);
         Ok(())
     }
 
@@ -380,22 +295,13 @@ impl<'faults> Builder<'faults> {
         };
         for source in sources {
             let Content::Map(source_entries) = &source.content else {
-                self.faults.push(
-                    source.position,
-                    &self.path(),
-                    "`<<` takes a mapping or a list of mappings",
-                );
+                self.faults.push(source.position, &self.path(), "`<<` takes a mapping or a list of mappings");
                 continue;
             };
             for entry in source_entries {
                 if let Slot::Vacant(slot) = lines.entry(entry.key.clone()) {
                     slot.insert(entry.position.line);
-                    let copied = Cost {
-                        nodes: 1,
-                        bytes: entry.key.len(),
-                        height: 0,
-                    }
-                    .with_child(entry.value.cost);
+                    let copied = Cost { nodes: 1, bytes: entry.key.len(), height: 0 }.with_child(entry.value.cost);
                     self.spend(copied, position)?;
                     cost = cost.with_sibling(copied);
                     entries.push(Entry {
@@ -411,10 +317,7 @@ impl<'faults> Builder<'faults> {
 
     fn alias(&mut self, anchor: usize, position: Position) -> Result<(), FatalFault> {
         let Some(node) = self.anchors.get(&anchor).map(Rc::clone) else {
-            return Err(FatalFault {
-                position,
-                message: "an alias refers to a value that contains it".to_owned(),
-            });
+            return Err(FatalFault { position, message: "an alias refers to a value that contains it".to_owned() });
         };
         self.marked.remove(&anchor);
         self.spend(node.cost, position)?;
@@ -439,12 +342,7 @@ impl<'faults> Builder<'faults> {
         frame.cost = frame.cost.with_child(node.cost);
         match &mut frame.collection {
             OpenCollection::List(items) => items.push(node),
-            OpenCollection::Map {
-                entries,
-                lines,
-                key,
-                merges,
-            } => match key.take() {
+            OpenCollection::Map { entries, lines, key, merges } => match key.take() {
                 None => match new_key(&node, lines) {
                     Ok(new) => *key = Some(new),
                     Err(message) => {
@@ -454,20 +352,14 @@ impl<'faults> Builder<'faults> {
                 },
                 Some(Key::Merge) => merges.push(node),
                 Some(Key::Faulty) => {}
-                Some(Key::Named(key, position)) => entries.push(Entry {
-                    key,
-                    position,
-                    value: node,
-                }),
+                Some(Key::Named(key, position)) => entries.push(Entry { key, position, value: node }),
             },
         }
     }
 
     fn refuse_key(&mut self, key: &Node, message: String) {
         let path = self.path();
-        let path = key
-            .scalar()
-            .map_or_else(|| path.clone(), |key| path.key(&key.text));
+        let path = key.scalar().map_or_else(|| path.clone(), |key| path.key(&key.text));
         self.faults.push(key.position, &path, message);
     }
 }
@@ -475,7 +367,10 @@ impl<'faults> Builder<'faults> {
 /// Returns the text of a key, or why it is not valid.
 fn new_key(node: &Node, lines: &mut BTreeMap<String, u32>) -> Result<Key, String> {
     let Some(scalar) = node.scalar() else {
-        return Err("a key must be text, not a list or a mapping; text that begins with `{` or `[` must be in quotation marks".to_owned());
+        return Err(
+            "a key must be text, not a list or a mapping; text that begins with `{` or `[` must be in quotation marks"
+                .to_owned(),
+        );
     };
     if scalar.plain && scalar.text == "<<" {
         return Ok(Key::Merge);

@@ -20,9 +20,6 @@ impl Cost {
 
     /// The cost of this node with `inner` in it.
     pub(super) fn with_child(self, inner: Self) -> Self {
-        self.with_sibling(Self {
-            height: inner.height.saturating_add(1),
-            ..inner
-        })
+        self.with_sibling(Self { height: inner.height.saturating_add(1), ..inner })
     }
 }

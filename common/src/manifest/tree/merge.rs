@@ -47,18 +47,15 @@ impl Node {
             Content::Scalar(_) => Rc::clone(self),
             Content::List(items) => {
                 let name = |item: &Self| item.text()?.split('=').next().map(str::to_owned);
-                let kept = items
-                    .iter()
-                    .filter(|item| !name(item).is_some_and(|name| is_discarded(&name)));
+                let kept = items.iter().filter(|item| !name(item).is_some_and(|name| is_discarded(&name)));
                 self.with(Content::List(kept.cloned().collect()))
             }
             Content::Map(entries) => {
                 let kept = entries.iter().filter(|entry| !is_discarded(&entry.key));
                 let kept = kept.map(|entry| Entry {
-                    value: later.get(&entry.key).map_or_else(
-                        || Rc::clone(&entry.value),
-                        |later| entry.value.without(later, discards),
-                    ),
+                    value: later
+                        .get(&entry.key)
+                        .map_or_else(|| Rc::clone(&entry.value), |later| entry.value.without(later, discards)),
                     ..entry.clone()
                 });
                 self.with(Content::Map(kept.collect()))

@@ -50,19 +50,12 @@ impl Shared {
         let (work, user) = (directory.root().join("apt"), sandbox.user);
         let relative = work.strip_prefix(&sandbox.heart).unwrap_or(&work);
         let servers = fs::read_to_string(NAME_SERVERS).unwrap_or_default();
-        let mount = make_root(&work.join("root"), user)
-            .and_then(|()| mount_text(directory, NAME_SERVERS, &servers));
-        sandbox.mounts =
-            vec![mount.map_err(|error| super::failure_of(super::FailureCode::Disk, &error))?];
+        let mount = make_root(&work.join("root"), user).and_then(|()| mount_text(directory, NAME_SERVERS, &servers));
+        sandbox.mounts = vec![mount.map_err(|error| super::failure_of(super::FailureCode::Disk, &error))?];
         (sandbox.home, sandbox.files) = ("/".into(), Files::Own(relative.join("root")));
         sandbox.users = Some(UserRange::of(assigned.subject.application_id, user));
         // The scripts of any Debian package run here.
-        self.add_network(
-            sandbox,
-            &contained(assigned, directory),
-            &OwnPorts::default(),
-        )
-        .await?;
+        self.add_network(sandbox, &contained(assigned, directory), &OwnPorts::default()).await?;
         sandbox.image = Some(ImageRoot {
             hostname: "localhost".to_owned(),
             directory: "/".into(),

@@ -40,10 +40,7 @@ pub(super) struct FetchedBuilder {
 impl FetchedBuilder {
     fn find(store: &Path) -> Option<Self> {
         let version = fs::read_to_string(store.join(VERSION_FILE)).ok()?;
-        Some(Self {
-            directory: store.join("current"),
-            major: *range::numbers(version.trim()).first()?,
-        })
+        Some(Self { directory: store.join("current"), major: *range::numbers(version.trim()).first()? })
     }
 }
 
@@ -63,13 +60,8 @@ impl Shared {
         let store = self.directories.builder();
         let is_due = || !is_younger(&store.join(VERSION_FILE), RENEWAL_AGE);
         let has_another = FetchedBuilder::find(&store).is_some()
-            || ["dockerd", "buildah"]
-                .into_iter()
-                .any(|name| find_tool(name).is_some());
-        let mut cause = failure(
-            FailureCode::FetchFailed,
-            "the last attempt failed less than an hour ago",
-        );
+            || ["dockerd", "buildah"].into_iter().any(|name| find_tool(name).is_some());
+        let mut cause = failure(FailureCode::FetchFailed, "the last attempt failed less than an hour ago");
         if self.toolchain_channel == ToolchainChannel::Off {
             "`toolchains` is off".clone_into(&mut cause.message);
         } else if is_due() && !(has_another && is_younger(&store.join("failed"), RETRY_DELAY)) {
@@ -90,11 +82,8 @@ impl Shared {
                 if !cancelled.is_cancelled() {
                     tracing::warn!(reason = cause.message, "could not fetch BuildKit");
                     let store = store.clone();
-                    blocking(move || {
-                        fs::create_dir_all(&store)
-                            .and_then(|()| fs::write(store.join("failed"), "\n"))
-                    })
-                    .await?;
+                    blocking(move || fs::create_dir_all(&store).and_then(|()| fs::write(store.join("failed"), "\n")))
+                        .await?;
                 }
             }
         }
@@ -114,9 +103,7 @@ async fn fetch(
 ) -> Result<(), Failure> {
     script.run_for(assigned, None, cancelled).await?;
     let version = script.listed_versions()?.pop().unwrap_or_default();
-    script
-        .run_for(assigned, Some(&range::dotted(&version)), cancelled)
-        .await?;
+    script.run_for(assigned, Some(&range::dotted(&version)), cancelled).await?;
     let (fetched, store) = (script.prefix(), script.heart.directories.builder());
     blocking(move || replace(&fetched, &store)).await
 }

@@ -18,26 +18,18 @@ const PLATFORM_ERRORS: [&str; 2] = [" on this node: it needs ", "could not fetch
 /// The reason for a failure, if the output shows a known one.
 pub(super) fn reason(output: &str) -> Option<String> {
     // The shim quotes the failed command, which contains the sentence too.
-    let lines = || {
-        output
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.starts_with("paasmaker:") && !line.contains("echo "))
-    };
-    if let Some(platform_error) = lines()
-        .find(|line| line.contains(PLATFORM_ERRORS[0]) || line.starts_with(PLATFORM_ERRORS[1]))
+    let lines =
+        || output.lines().map(str::trim).filter(|line| !line.starts_with("paasmaker:") && !line.contains("echo "));
+    if let Some(platform_error) =
+        lines().find(|line| line.contains(PLATFORM_ERRORS[0]) || line.starts_with(PLATFORM_ERRORS[1]))
     {
         return Some(platform_error.to_owned());
     }
-    let is_version_missing = output.contains("No matching distribution found")
-        || output.contains("requires a different Python");
-    let wanted = output
-        .split("Requires-Python >=")
-        .skip(1)
-        .filter_map(|rest| rest.split([';', ',', ' ', '\n']).next());
+    let is_version_missing =
+        output.contains("No matching distribution found") || output.contains("requires a different Python");
+    let wanted = output.split("Requires-Python >=").skip(1).filter_map(|rest| rest.split([';', ',', ' ', '\n']).next());
     if let Some(version) = wanted.last().filter(|_| is_version_missing) {
-        let missing =
-            lines().find_map(|line| line.split_once("No matching distribution found for "));
+        let missing = lines().find_map(|line| line.split_once("No matching distribution found for "));
         let package = missing.map_or("a package", |(_, package)| package);
         // pip also lists the versions that it has ignored for other packages.
         return Some(format!(
@@ -45,21 +37,15 @@ pub(super) fn reason(output: &str) -> Option<String> {
         ));
     }
     let markers = ["No matching version found for ", "404 Not Found - GET "];
-    if let Some(package) =
-        lines().find_map(|line| markers.iter().find_map(|marker| line.split_once(marker)))
-    {
+    if let Some(package) = lines().find_map(|line| markers.iter().find_map(|marker| line.split_once(marker))) {
         return Some(format!(
             "the registry does not have {}: check the versions in package.json, and your mirror of the registry",
             package.1.trim_end_matches('.')
         ));
     }
-    let library = LIBRARIES
-        .iter()
-        .find(|(marker, _)| lines().any(|line| line.contains(marker)));
+    let library = LIBRARIES.iter().find(|(marker, _)| lines().any(|line| line.contains(marker)));
     if let Some((_, package)) = library {
-        return Some(format!(
-            "this node seems to lack a library: it needs apt install {package}"
-        ));
+        return Some(format!("this node seems to lack a library: it needs apt install {package}"));
     }
     let old_pin = "a package could not be compiled, which is usual if it is older than this Python: update it, or write an older version to .python-version";
     (output.contains("Failed to build") && output.contains("pip")).then(|| old_pin.to_owned())
@@ -80,28 +66,13 @@ mod tests {
                 "6.0 Requires-Python >=3.12; 6.1 Requires-Python >=3.12\nERROR: No matching distribution found for Django",
                 "Django does not exist, or needs Python 3.12:",
             ),
-            (
-                "npm error notarget No matching version found for left@9.9.9.",
-                "have left@9.9.9:",
-            ),
-            (
-                "npm error 404 Not Found - GET https://npm.example.com/left-1.tgz",
-                "left-1.tgz:",
-            ),
-            (
-                "Failed to build greenlet\nthis command failed: pip install",
-                "older than this Python",
-            ),
-            (
-                "Error: pg_config executable not found.",
-                "apt install libpq-dev",
-            ),
+            ("npm error notarget No matching version found for left@9.9.9.", "have left@9.9.9:"),
+            ("npm error 404 Not Found - GET https://npm.example.com/left-1.tgz", "left-1.tgz:"),
+            ("Failed to build greenlet\nthis command failed: pip install", "older than this Python"),
+            ("Error: pg_config executable not found.", "apt install libpq-dev"),
         ];
         for (output, expected) in cases {
-            assert!(
-                reason(output).is_some_and(|reason| reason.contains(expected)),
-                "{output}"
-            );
+            assert!(reason(output).is_some_and(|reason| reason.contains(expected)), "{output}");
         }
         assert_eq!(reason("make: *** no rule"), None);
     }

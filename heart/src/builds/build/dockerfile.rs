@@ -86,14 +86,9 @@ impl DockerfileBuild<'_> {
     /// Builds the image into the build's `/tmp/image`. Returns the length of the job's log.
     pub(super) async fn run(&self) -> Result<u64, Failure> {
         let text = self.read().await?;
-        let fetching = self
-            .heart
-            .image_builder(self.assigned, self.directory, self.cancelled);
+        let fetching = self.heart.image_builder(self.assigned, self.directory, self.cancelled);
         let fetched = Box::pin(fetching).await;
-        let engines = fetched
-            .iter()
-            .map(Engine::fetched)
-            .chain(Engine::installed().await);
+        let engines = fetched.iter().map(Engine::fetched).chain(Engine::installed().await);
         let (engines, unfetched) = (Vec::from_iter(engines), fetched.err());
         // The first reason why an engine did not build it.
         let mut obstacle = None;
@@ -103,18 +98,9 @@ impl DockerfileBuild<'_> {
         };
         for engine in engines {
             let failure = match self.until_cancelled(engine.recipe(self, &text)).await {
-                Ok(recipe) => match self
-                    .follow(recipe, notice("Docker", obstacle.as_ref()))
-                    .await
-                {
-                    Err(failure)
-                        if fs::remove_file(self.directory.temporary().join("not-started"))
-                            .is_ok() =>
-                    {
-                        Failure {
-                            message: "could not start BuildKit".to_owned(),
-                            ..failure
-                        }
+                Ok(recipe) => match self.follow(recipe, notice("Docker", obstacle.as_ref())).await {
+                    Err(failure) if fs::remove_file(self.directory.temporary().join("not-started")).is_ok() => {
+                        Failure { message: "could not start BuildKit".to_owned(), ..failure }
                     }
                     outcome => {
                         return outcome.map_err(|failure| buildkit::explain(failure, self.file));
@@ -127,26 +113,16 @@ impl DockerfileBuild<'_> {
         if find_tool("buildah").is_none() {
             return Err(obstacle.unwrap_or_else(|| without_builder(unfetched)));
         }
-        let notice = notice(
-            "buildah, whose results can differ from Docker's",
-            obstacle.as_ref(),
-        );
+        let notice = notice("buildah, whose results can differ from Docker's", obstacle.as_ref());
         let recipe = self.until_cancelled(buildah::recipe(self, &text)).await;
-        self.follow(
-            recipe.map_err(|refusal| obstacle.unwrap_or(refusal))?,
-            notice,
-        )
-        .await
+        self.follow(recipe.map_err(|refusal| obstacle.unwrap_or(refusal))?, notice).await
     }
 
     async fn until_cancelled(
         &self,
         planning: impl Future<Output = Result<Recipe, Failure>>,
     ) -> Result<Recipe, Failure> {
-        self.cancelled
-            .run_until_cancelled(Box::pin(planning))
-            .await
-            .ok_or_else(aborted)?
+        self.cancelled.run_until_cancelled(Box::pin(planning)).await.ok_or_else(aborted)?
     }
 
     async fn read(&self) -> Result<String, Failure> {
@@ -165,47 +141,28 @@ impl DockerfileBuild<'_> {
     /// True if a path in the context is a file.
     fn has_file(&self, path: &str) -> bool {
         let opened = open(&self.directory.code(), &format!("{}/{path}", self.context));
-        opened
-            .and_then(|file| file.metadata())
-            .is_ok_and(|metadata| metadata.is_file())
+        opened.and_then(|file| file.metadata()).is_ok_and(|metadata| metadata.is_file())
     }
 
     fn refused(&self, refusal: &Refusal) -> Failure {
-        failure(
-            FailureCode::PrepareFailed,
-            format!("{}:{refusal}", self.file),
-        )
+        failure(FailureCode::PrepareFailed, format!("{}:{refusal}", self.file))
     }
 
     /// Runs a builder's script.
     async fn follow(&self, mut recipe: Recipe, notice: Option<String>) -> Result<u64, Failure> {
         let (heart, assigned, directory) = (self.heart, self.assigned, self.directory);
-        let script = [ShellScript {
-            commands: vec![
-                include_str!("dockerfile/setup.sh").to_owned(),
-                recipe.script.to_owned(),
-            ],
-        }];
+        let script =
+            [ShellScript { commands: vec![include_str!("dockerfile/setup.sh").to_owned(), recipe.script.to_owned()] }];
         let (mut scripts, _) = heart.scripts_of(assigned, directory)?;
         recipe.notices.extend(notice);
         (scripts.environment, scripts.secrets) = self.environment(&recipe);
-        scripts.arguments = [self.context, self.file, self.target]
-            .map(str::to_owned)
-            .into();
+        scripts.arguments = [self.context, self.file, self.target].map(str::to_owned).into();
         scripts.scripts = &script;
 
         let sandbox = scripts.sandbox.as_mut().ok_or_else(needs_sandbox)?;
-        sandbox.users = Some(UserRange {
-            may_mount: true,
-            ..UserRange::of(assigned.subject.application_id, sandbox.user)
-        });
-        heart
-            .add_network(
-                sandbox,
-                &contained(assigned, directory),
-                &OwnPorts::default(),
-            )
-            .await?;
+        sandbox.users =
+            Some(UserRange { may_mount: true, ..UserRange::of(assigned.subject.application_id, sandbox.user) });
+        heart.add_network(sandbox, &contained(assigned, directory), &OwnPorts::default()).await?;
         let outside = directory.root().join("dockerfile");
         sandbox.mounts.push(Mount::read(&outside, SANDBOX_PATH));
         sandbox.mounts.extend(recipe.programs);
@@ -231,15 +188,10 @@ fn read(source: &Path, file: &str) -> io::Result<String> {
         return common::text::decode(&bytes).map_err(io::Error::other);
     }
     // Docker accepts an older code page, which mostly occurs in comments.
-    let characters = bytes.utf8_chunks().flat_map(|chunk| {
-        chunk
-            .valid()
-            .chars()
-            .chain(chunk.invalid().iter().copied().map(char::from))
-    });
-    Ok(characters
-        .skip_while(|character| *character == '\u{feff}')
-        .collect())
+    let characters = bytes
+        .utf8_chunks()
+        .flat_map(|chunk| chunk.valid().chars().chain(chunk.invalid().iter().copied().map(char::from)));
+    Ok(characters.skip_while(|character| *character == '\u{feff}').collect())
 }
 
 fn without_builder(unfetched: Option<Failure>) -> Failure {
@@ -274,10 +226,7 @@ fn write(files: &BTreeMap<String, String>, target: &Path) -> io::Result<()> {
 /// Adds the remedy if the builder was refused by a registry in a confined network. The operators of a workspace choose
 /// its registries, so they are not opened automatically.
 pub(super) fn explain_closed_registry(mut failure: Failure, assigned: &AssignedBuild) -> Failure {
-    let is_confined = assigned
-        .network
-        .as_ref()
-        .is_some_and(|network| network.is_confined);
+    let is_confined = assigned.network.as_ref().is_some_and(|network| network.is_confined);
     let mut lines = failure.message.lines().chain(failure.output_tail.lines());
     let refused = lines.find_map(|line| {
         let (_, rest) = line.split_once("/v2/")?.1.split_once("dial tcp ")?;
@@ -318,11 +267,7 @@ mod tests {
     fn dockerfile_is_read_in_the_encodings_of_windows() {
         let source = tempfile::tempdir().unwrap();
 
-        for bytes in [
-            &b"\xef\xbb\xbf#\xc3\xa9"[..],
-            b"#\xe9",
-            b"\xff\xfe#\0\xe9\0",
-        ] {
+        for bytes in [&b"\xef\xbb\xbf#\xc3\xa9"[..], b"#\xe9", b"\xff\xfe#\0\xe9\0"] {
             fs::write(source.path().join("Dockerfile"), bytes).unwrap();
 
             assert_eq!(read(source.path(), "Dockerfile").unwrap(), "#é");

@@ -24,35 +24,20 @@ impl Shared {
         directory: &WorkDirectory,
         cancelled: &CancellationToken,
     ) -> Result<u64, Failure> {
-        self.planner
-            .home(assigned.home.as_deref())
-            .ok_or_else(needs_sandbox)?;
-        let registry_vars = assigned
-            .env
-            .iter()
-            .filter(|(name, _)| name.starts_with(REGISTRY_PREFIX));
-        let registries: Vec<RegistryAccess> = registry_vars
-            .filter_map(|(_, text)| serde_json::from_str(text).ok())
-            .collect();
+        self.planner.home(assigned.home.as_deref()).ok_or_else(needs_sandbox)?;
+        let registry_vars = assigned.env.iter().filter(|(name, _)| name.starts_with(REGISTRY_PREFIX));
+        let registries: Vec<RegistryAccess> =
+            registry_vars.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
         // The images are collected where neither the source nor its commands can change them.
         let collected = directory.root().join("images");
         let disk = disk_failure("store an image");
         fs::create_dir(&collected).map_err(disk)?;
         let sources: BTreeSet<_> = assigned.images.iter().map(|image| &image.source).collect();
         let pulling = Box::pin(self.pull(assigned, &sources, &registries, &collected));
-        cancelled
-            .run_until_cancelled(pulling)
-            .await
-            .ok_or_else(aborted)??;
+        cancelled.run_until_cancelled(pulling).await.ok_or_else(aborted)??;
         let mut logged = 0;
         for source in sources {
-            let ImageSource::Dockerfile {
-                context,
-                file,
-                target,
-                arguments,
-            } = source
-            else {
+            let ImageSource::Dockerfile { context, file, target, arguments } = source else {
                 continue;
             };
             let build = DockerfileBuild {
@@ -72,14 +57,8 @@ impl Shared {
             fs::rename(directory.temporary().join("image"), target).map_err(disk)?;
         }
         let (code, images_dir) = (directory.code(), directory.code().join(IMAGES));
-        blocking(move || {
-            remove_if_present(&images_dir).and_then(|()| fs::rename(collected, images_dir))
-        })
-        .await?;
-        assigned
-            .images
-            .iter()
-            .try_for_each(|image| check(&code, image).map_err(|error| unusable(image, &error)))?;
+        blocking(move || remove_if_present(&images_dir).and_then(|()| fs::rename(collected, images_dir))).await?;
+        assigned.images.iter().try_for_each(|image| check(&code, image).map_err(|error| unusable(image, &error)))?;
         Ok(logged)
     }
 }

@@ -48,14 +48,7 @@ struct OutputChunk {
 
 impl Forwarder {
     pub(super) const fn new(client: Client, job: JobId, log_directory: PathBuf) -> Self {
-        Self {
-            client,
-            job,
-            log_directory,
-            read: 0,
-            written: 0,
-            pending: None,
-        }
+        Self { client, job, log_directory, read: 0, written: 0, pending: None }
     }
 
     /// Skips the output that exists now, which an earlier step of the build has sent.
@@ -124,20 +117,13 @@ impl Forwarder {
             let marker = format!("\n[{missing} bytes of output were dropped]\n");
             bytes.splice(0..0, marker.into_bytes());
         }
-        Ok(Some(OutputChunk {
-            bytes: Bytes::from(bytes),
-            next: chunk.next_offset,
-        }))
+        Ok(Some(OutputChunk { bytes: Bytes::from(bytes), next: chunk.next_offset }))
     }
 
     /// True if the log took the bytes, or already had them.
     async fn append(&mut self, bytes: &Bytes) -> bool {
         let end = self.written + bytes.len() as u64;
-        match self
-            .client
-            .append_job_log(self.job, self.written, bytes.clone())
-            .await
-        {
+        match self.client.append_job_log(self.job, self.written, bytes.clone()).await {
             Ok(length) => {
                 // If the length differs, the log already had output of an earlier attempt.
                 self.written = length;

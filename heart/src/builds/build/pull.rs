@@ -64,19 +64,12 @@ impl Shared {
         let missing = host::spawn_blocking(move || {
             blobs.retain(|path, _| !restoring.restore(path).unwrap_or(false));
             // The package is a second copy of all layers.
-            packages
-                .make_room(&directory, total_size(&blobs) + total)
-                .map(|()| blobs)
+            packages.make_room(&directory, total_size(&blobs) + total).map(|()| blobs)
         });
-        let missing = missing
-            .await
-            .map_err(|error| failure_of(FailureCode::Disk, &error))??;
+        let missing = missing.await.map_err(|error| failure_of(FailureCode::Disk, &error))??;
         let extra = Span::seconds(total_size(&missing) / SLOW_BYTES_PER_SECOND);
-        let downloads =
-            stream::iter(missing).map(|(path, blob)| download(blob, path, cache.clone()));
-        let downloading = downloads
-            .buffer_unordered(DOWNLOADS_MAX)
-            .try_collect::<()>();
+        let downloads = stream::iter(missing).map(|(path, blob)| download(blob, path, cache.clone()));
+        let downloading = downloads.buffer_unordered(DOWNLOADS_MAX).try_collect::<()>();
         let outcome = within(Span(assigned.timeout.0 + extra.0), downloading).await;
         let all_layers = self.directories.all_layers();
         blocking(move || {
@@ -109,17 +102,9 @@ async fn list_blobs(
     written.map_err(RegistryError::Write)?;
     let descriptors = manifest.layers.into_iter().chain([manifest.config]);
     let blobs = descriptors.map(|descriptor| {
-        let file =
-            blob_name(&descriptor.digest).ok_or_else(|| RegistryError::Invalid(name.to_owned()))?;
+        let file = blob_name(&descriptor.digest).ok_or_else(|| RegistryError::Invalid(name.to_owned()))?;
         let (image, source) = (Arc::clone(&image), source.clone());
-        Ok((
-            target.join(file),
-            Blob {
-                image,
-                source,
-                descriptor,
-            },
-        ))
+        Ok((target.join(file), Blob { image, source, descriptor }))
     });
     blobs.collect()
 }
@@ -139,12 +124,10 @@ fn total_size(blobs: &Blobs) -> u64 {
 }
 
 async fn within<T>(timeout: Span, work: impl Future<Output = T>) -> Result<T, Failure> {
-    tokio::time::timeout(timeout.duration(), work)
-        .await
-        .map_err(|_| {
-            let text = format!("could not pull the images: it took longer than {timeout}");
-            failure(FailureCode::FetchFailed, text)
-        })
+    tokio::time::timeout(timeout.duration(), work).await.map_err(|_| {
+        let text = format!("could not pull the images: it took longer than {timeout}");
+        failure(FailureCode::FetchFailed, text)
+    })
 }
 
 fn failed(source: &ImageSource, error: &RegistryError) -> Failure {

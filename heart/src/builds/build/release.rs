@@ -37,9 +37,7 @@ impl Shared {
         }
         let directory = self.directories.build(assigned.job);
         let outcome = async {
-            let _toolchains = self
-                .hold_toolchains(assigned.runtime.as_ref(), cancelled)
-                .await?;
+            let _toolchains = self.hold_toolchains(assigned.runtime.as_ref(), cancelled).await?;
             self.copy_source(assigned, &directory, cancelled).await?;
             let (path, copy) = (record.clone(), directory.clone());
             let started = blocking_with(move || {
@@ -63,17 +61,12 @@ impl Shared {
         };
         let outcome = outcome.await.map(|()| assigned.source.clone());
         if let Err(failure) = &outcome {
-            self.retain_databases(assigned, failure.fields.new_databases.clone())
-                .await;
+            self.retain_databases(assigned, failure.fields.new_databases.clone()).await;
         }
         remove(assigned.job, directory.root().to_owned()).await;
         let state = match &outcome {
-            Ok(package) => BuildState::Succeeded {
-                package: package.clone(),
-            },
-            Err(failure) => BuildState::Failed {
-                failure: failure.clone(),
-            },
+            Ok(package) => BuildState::Succeeded { package: package.clone() },
+            Err(failure) => BuildState::Failed { failure: failure.clone() },
         };
         // The result is valid even if it cannot be written to disk.
         if let Err(failure) = blocking_with(move || write(&record, &state)).await {
@@ -99,11 +92,7 @@ impl Shared {
 }
 
 /// Fails if release commands have written a database that is not kept.
-async fn check_written(
-    assigned: &AssignedBuild,
-    directory: WorkDirectory,
-    started: SystemTime,
-) -> Result<(), Failure> {
+async fn check_written(assigned: &AssignedBuild, directory: WorkDirectory, started: SystemTime) -> Result<(), Failure> {
     let subject = assigned.is_release.then(|| assigned.subject.clone());
     let is_watched = assigned.env.get(PLAN).is_some_and(|plan| is_observed(plan));
     let checked = keep::blocking(move || {
@@ -121,8 +110,7 @@ fn interrupted(assigned: &AssignedBuild) -> Failure {
     let was_stopped = "the agent or its machine stopped while";
     match assigned.run {
         Some(_) => {
-            let text =
-                format!("{was_stopped} the command ran, and it is not repeated automatically");
+            let text = format!("{was_stopped} the command ran, and it is not repeated automatically");
             failure(FailureCode::Exited, text)
         }
         None => {
@@ -134,12 +122,8 @@ fn interrupted(assigned: &AssignedBuild) -> Failure {
     }
 }
 
-async fn blocking_with<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, Failure> {
-    host::blocking(work)
-        .await
-        .map_err(disk_failure("record that the commands run"))
+async fn blocking_with<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, Failure> {
+    host::blocking(work).await.map_err(disk_failure("record that the commands run"))
 }
 
 /// The state of an earlier run; none if this is the first.
@@ -184,9 +168,7 @@ mod tests {
         assert_eq!(previous_state(&path).unwrap(), None);
         write(&path, &BuildState::Running).unwrap();
         assert_eq!(previous_state(&path).unwrap(), Some(BuildState::Running));
-        let ended = BuildState::Failed {
-            failure: failure(FailureCode::ReleaseFailed, "no"),
-        };
+        let ended = BuildState::Failed { failure: failure(FailureCode::ReleaseFailed, "no") };
         write(&path, &ended).unwrap();
         assert_eq!(previous_state(&path).unwrap(), Some(ended));
     }

@@ -44,17 +44,12 @@ impl Shared {
         cancelled: &CancellationToken,
     ) -> Result<(AssignedBuild, Vec<Lease>), Failure> {
         let (mut complete, started) = (assigned.clone(), Instant::now());
-        let mut leases = self
-            .hold_toolchains(complete.runtime.as_ref(), cancelled)
-            .await?;
+        let mut leases = self.hold_toolchains(complete.runtime.as_ref(), cancelled).await?;
         for request in &assigned.tools.wanted {
             let tool = Tool::find(&request.name).ok_or_else(|| {
                 failure(
                     FailureCode::Unsupported,
-                    format!(
-                        "this node does not know the tool `{}`: upgrade its agent",
-                        request.name
-                    ),
+                    format!("this node does not know the tool `{}`: upgrade its agent", request.name),
                 )
             })?;
             let script = OriginScript {
@@ -64,28 +59,13 @@ impl Shared {
                 runtime: complete.runtime.as_ref(),
                 directory,
             };
-            let choice = ToolChoice {
-                script,
-                request,
-                assigned,
-                cancelled,
-            };
-            let chosen = ToolSpec {
-                toolchain: choice.make(started).await?,
-                ..request.clone()
-            };
+            let choice = ToolChoice { script, request, assigned, cancelled };
+            let chosen = ToolSpec { toolchain: choice.make(started).await?, ..request.clone() };
             if let Some(runtime) = &mut complete.runtime {
                 runtime.pin_tools(std::slice::from_ref(&chosen));
             }
-            self.send_event(Event::ToolChosen {
-                job: assigned.job,
-                tool: chosen,
-            })
-            .await;
-            leases.extend(
-                self.hold_toolchains(complete.runtime.as_ref(), cancelled)
-                    .await?,
-            );
+            self.send_event(Event::ToolChosen { job: assigned.job, tool: chosen }).await;
+            leases.extend(self.hold_toolchains(complete.runtime.as_ref(), cancelled).await?);
         }
         Ok((complete, leases))
     }
@@ -101,9 +81,7 @@ impl OriginScript<'_> {
     ) -> Result<(), Failure> {
         let commands = self.commands(version);
         let scripts = self.scripts(&commands, version).await?;
-        let shown = self
-            .heart
-            .show(assigned, self.directory, &scripts, cancelled);
+        let shown = self.heart.show(assigned, self.directory, &scripts, cancelled);
         shown.await.map(drop)
     }
 }
@@ -112,19 +90,13 @@ impl ToolChoice<'_> {
     /// The best toolchain; none to use the node's own program. `started` is when the build got its assignment.
     async fn make(&self, started: Instant) -> Result<Option<Toolchain>, Failure> {
         let (tool, wanted) = (self.script.tool, &self.request.wanted);
-        let lock = self
-            .cancelled
-            .run_until_cancelled(self.script.heart.fetched_toolchains.lock());
+        let lock = self.cancelled.run_until_cancelled(self.script.heart.fetched_toolchains.lock());
         let mut fetched = lock.await.ok_or_else(aborted)?;
         // The assignment lacks what other builds have fetched since. Anything older may have been deleted.
-        let recent = fetched
-            .iter()
-            .filter(|(time, _)| *time > started)
-            .map(|(_, toolchain)| toolchain);
+        let recent = fetched.iter().filter(|(time, _)| *time > started).map(|(_, toolchain)| toolchain);
         let stored = self.assigned.tools.stored.iter().chain(recent);
-        let stored: Vec<&Toolchain> = stored
-            .filter(|found| found.name == tool.name && found.architecture == ARCH)
-            .collect();
+        let stored: Vec<&Toolchain> =
+            stored.filter(|found| found.name == tool.name && found.architecture == ARCH).collect();
 
         let versions = stored.iter().map(|found| range::numbers(&found.version));
         let mut available: Vec<_> = versions.collect();
@@ -135,10 +107,7 @@ impl ToolChoice<'_> {
         }
         available.extend_from_slice(listed.as_deref().unwrap_or_default());
         let Some(numbers) = tool.choose(self.request, &available) else {
-            return self
-                .fall_back(listed.err(), &available)
-                .await
-                .map(|()| None);
+            return self.fall_back(listed.err(), &available).await.map(|()| None);
         };
         let mut lines = tool.explain(wanted, numbers, wall_clock());
         if listed.is_err() {
@@ -150,10 +119,7 @@ impl ToolChoice<'_> {
         self.print(lines).await?;
 
         let version = range::dotted(numbers);
-        if let Some(found) = stored
-            .into_iter()
-            .find(|toolchain| toolchain.version == version)
-        {
+        if let Some(found) = stored.into_iter().find(|toolchain| toolchain.version == version) {
             return Ok(Some(found.clone()));
         }
         let toolchain = self.install(version).await?;
@@ -180,35 +146,21 @@ impl ToolChoice<'_> {
     }
 
     /// Accepts the node's own program if it fits, and fails otherwise. `unlisted` says why the origin gave no answer.
-    async fn fall_back(
-        &self,
-        unlisted: Option<Failure>,
-        available: &[Vec<u32>],
-    ) -> Result<(), Failure> {
+    async fn fall_back(&self, unlisted: Option<Failure>, available: &[Vec<u32>]) -> Result<(), Failure> {
         let (tool, wanted) = (self.script.tool, &self.request.wanted);
         let reason = match &unlisted {
             Some(failure) => format!("could not list its versions ({})", failure.message),
-            None => format!(
-                "there is no such version; there are {}",
-                describe_series(tool, available)
-            ),
+            None => format!("there is no such version; there are {}", describe_series(tool, available)),
         };
         let is_installed = match tool.runtime {
             // The request of a new database has the default version, unless the nodes have the one that it names.
-            Some(plugin) if plugin.starts_with(SERVER_PREFIX) => {
-                runtimes::newest_program(plugin).is_some()
-            }
-            Some(plugin) => {
-                runtimes::installed_versions(plugin).any(|version| tool.allows(wanted, &version))
-            }
+            Some(plugin) if plugin.starts_with(SERVER_PREFIX) => runtimes::newest_program(plugin).is_some(),
+            Some(plugin) => runtimes::installed_versions(plugin).any(|version| tool.allows(wanted, &version)),
             None => find_tool(tool.program).is_some() && tool.allows(wanted, &[0]),
         };
         let title = tool.title;
         if self.request.is_optional && is_installed {
-            let cause = unlisted.map_or(
-                "no toolchain fits",
-                |_| "this node could not list its versions",
-            );
+            let cause = unlisted.map_or("no toolchain fits", |_| "this node could not list its versions");
             let retry = retry_command(tool, self.assigned.subject.application.as_str(), wanted);
             let notice = format!(
                 "notice: using the {title} of the nodes instead of a toolchain, because {cause}; `{retry}` tries again"
@@ -219,18 +171,12 @@ impl ToolChoice<'_> {
             Origin::Debian if tool.runtime.is_none() => "",
             Origin::Debian => ". `pm runtime add php` installs the PHP of the nodes' system",
             _ if unlisted.is_none() => "",
-            Origin::CondaForge => {
-                ". Without a way out, `toolchains` in paasmaker.yml names a mirror"
-            }
+            Origin::CondaForge => ". Without a way out, `toolchains` in paasmaker.yml names a mirror",
             Origin::Npm => ". Without a way out, `registry` in /etc/npmrc names a mirror",
         };
-        let mut refusal = failure(
-            FailureCode::PrepareFailed,
-            format!("could not fetch {title} `{wanted}`: {reason}{advice}"),
-        );
-        refusal.output_tail = unlisted
-            .map(|failure| failure.output_tail)
-            .unwrap_or_default();
+        let mut refusal =
+            failure(FailureCode::PrepareFailed, format!("could not fetch {title} `{wanted}`: {reason}{advice}"));
+        refusal.output_tail = unlisted.map(|failure| failure.output_tail).unwrap_or_default();
         Err(refusal)
     }
 
@@ -238,45 +184,27 @@ impl ToolChoice<'_> {
     async fn install(&self, version: String) -> Result<Toolchain, Failure> {
         let (tool, heart) = (self.script.tool, self.script.heart);
         self.run(Some(&version)).await.map_err(|mut failure| {
-            failure.message = format!(
-                "could not fetch {} {version}: {}",
-                tool.title, failure.message
-            );
+            failure.message = format!("could not fetch {} {version}: {}", tool.title, failure.message);
             failure
         })?;
         let file = self.script.prefix().with_extension("package");
         let package = pack(self.script.prefix(), file.clone()).await?.reference;
-        let uploaded = self
-            .cancelled
-            .run_until_cancelled(heart.upload(&package, file));
+        let uploaded = self.cancelled.run_until_cancelled(heart.upload(&package, file));
         uploaded.await.ok_or_else(aborted)??;
-        Ok(Toolchain {
-            name: tool.name.to_owned(),
-            version,
-            architecture: ARCH.to_owned(),
-            package,
-        })
+        Ok(Toolchain { name: tool.name.to_owned(), version, architecture: ARCH.to_owned(), package })
     }
 
     /// Lists the versions, or installs one.
     async fn run(&self, version: Option<&str>) -> Result<(), Failure> {
-        self.script
-            .run_for(self.assigned, version, self.cancelled)
-            .await
+        self.script.run_for(self.assigned, version, self.cancelled).await
     }
 
     /// Adds lines to the log of the build.
     async fn print(&self, lines: Vec<String>) -> Result<(), Failure> {
         let (heart, directory) = (self.script.heart, self.script.directory);
         let commands = ShellScript::single(r#"printf '%s\n' "$@""#);
-        let scripts = Scripts {
-            arguments: lines,
-            ..self.script.scripts(&commands, None).await?
-        };
-        heart
-            .show(self.assigned, directory, &scripts, self.cancelled)
-            .await
-            .map(drop)
+        let scripts = Scripts { arguments: lines, ..self.script.scripts(&commands, None).await? };
+        heart.show(self.assigned, directory, &scripts, self.cancelled).await.map(drop)
     }
 }
 
@@ -284,8 +212,7 @@ impl ToolChoice<'_> {
 /// means that the node has no way out.
 fn is_slow(error: &Failure, started: Instant) -> bool {
     let signs = ["Read timed out", "read operation timed out"];
-    started.elapsed() >= LIST_TIMEOUT.duration()
-        || signs.iter().any(|sign| error.output_tail.contains(sign))
+    started.elapsed() >= LIST_TIMEOUT.duration() || signs.iter().any(|sign| error.output_tail.contains(sign))
 }
 
 /// The command that replaces the nodes' program with a toolchain. A managed server has the name `SERVICE.APP`.
@@ -301,16 +228,8 @@ fn retry_command(tool: &Tool, application: &str, wanted: &str) -> String {
 
 /// The newest series among some versions, as a list.
 fn describe_series(tool: &Tool, versions: &[Vec<u32>]) -> String {
-    let all: std::collections::BTreeSet<&[u32]> = versions
-        .iter()
-        .map(|version| tool.series(version))
-        .collect();
-    let newest: Vec<String> = all
-        .into_iter()
-        .rev()
-        .take(NAMED_SERIES_MAX)
-        .map(range::dotted)
-        .collect();
+    let all: std::collections::BTreeSet<&[u32]> = versions.iter().map(|version| tool.series(version)).collect();
+    let newest: Vec<String> = all.into_iter().rev().take(NAMED_SERIES_MAX).map(range::dotted).collect();
     newest.join(", ")
 }
 

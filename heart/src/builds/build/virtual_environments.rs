@@ -7,8 +7,7 @@ use std::path::Path;
 use std::{fs, io};
 
 /// A beginning that the shell reads as a command, and Python as a string.
-const RELOCATABLE: &str =
-    "#!/bin/sh\n'''exec' \"$(dirname \"$(realpath \"$0\")\")/python\" \"$0\" \"$@\"\n' '''\n";
+const RELOCATABLE: &str = "#!/bin/sh\n'''exec' \"$(dirname \"$(realpath \"$0\")\")/python\" \"$0\" \"$@\"\n' '''\n";
 
 /// The largest script that is changed. Larger files are compiled programs.
 const SCRIPT_MAX_BYTES: u64 = 1 << 20;
@@ -19,10 +18,7 @@ pub(super) fn make_relocatable(code: &Path) -> io::Result<()> {
         let entry = entry?;
         let programs = entry.path().join("bin");
         let has_programs = fs::symlink_metadata(&programs).is_ok_and(|metadata| metadata.is_dir());
-        if !entry.file_type()?.is_dir()
-            || !has_programs
-            || !entry.path().join("pyvenv.cfg").exists()
-        {
+        if !entry.file_type()?.is_dir() || !has_programs || !entry.path().join("pyvenv.cfg").exists() {
             continue;
         }
         let interpreter = format!("/{}/bin/python", entry.file_name().to_string_lossy());
@@ -43,11 +39,7 @@ pub(super) fn make_relocatable(code: &Path) -> io::Result<()> {
 
 /// The rest of a script that starts this interpreter. For long paths, pip starts it through a shell, in three lines.
 fn body<'a>(script: &'a str, interpreter: &str) -> Option<&'a str> {
-    let end = if script.starts_with("#!/bin/sh\n'''exec' ") {
-        "\n' '''\n"
-    } else {
-        "\n"
-    };
+    let end = if script.starts_with("#!/bin/sh\n'''exec' ") { "\n' '''\n" } else { "\n" };
     let (head, body) = script.split_once(end)?;
     (head.starts_with("#!") && head.contains(interpreter)).then_some(body)
 }
@@ -64,23 +56,14 @@ mod tests {
         for name in ["short".to_owned(), "a long name ".repeat(12)] {
             let root = tempfile::tempdir().unwrap();
             let (built, moved) = (root.path().join(name), root.path().join("instance"));
-            let created = Command::new("python3")
-                .args(["-m", "venv"])
-                .arg(built.join(".venv"))
-                .status();
+            let created = Command::new("python3").args(["-m", "venv"]).arg(built.join(".venv")).status();
             assert!(created.unwrap().success());
 
             make_relocatable(&built).unwrap();
             fs::rename(&built, &moved).unwrap();
 
-            let output = Command::new(moved.join(".venv/bin/pip"))
-                .arg("--version")
-                .output()
-                .unwrap();
-            assert!(
-                String::from_utf8_lossy(&output.stdout).contains("/instance/.venv/"),
-                "{output:?}"
-            );
+            let output = Command::new(moved.join(".venv/bin/pip")).arg("--version").output().unwrap();
+            assert!(String::from_utf8_lossy(&output.stdout).contains("/instance/.venv/"), "{output:?}");
         }
     }
 }

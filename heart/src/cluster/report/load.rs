@@ -24,10 +24,7 @@ pub fn read(data_directory: &Path) -> Load {
     let mut last = LAST_READING.lock();
     last.take_if(|(at, _)| at.elapsed() >= READING_TTL);
     let (_, load) = last.get_or_insert_with(|| (Instant::now(), read_memory_and_processors()));
-    Load {
-        disk_available: disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
-        ..*load
-    }
+    Load { disk_available: disk.map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize)), ..*load }
 }
 
 fn read_memory_and_processors() -> Load {
@@ -35,13 +32,11 @@ fn read_memory_and_processors() -> Load {
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let memberships = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = cgroup::Memory::read(&memberships, Path::new(ROOT));
-    let bounded =
-        |machine: u64, group: Option<u64>| group.map_or(machine, |group| group.min(machine));
+    let bounded = |machine: u64, group: Option<u64>| group.map_or(machine, |group| group.min(machine));
     Load {
         memory_total: bounded(meminfo_field(&memory, "MemTotal:"), group.limit),
         memory_available: bounded(meminfo_field(&memory, "MemAvailable:"), group.available),
-        cpus: std::thread::available_parallelism()
-            .map_or(1, |count| u32::try_from(count.get()).unwrap_or(u32::MAX)),
+        cpus: std::thread::available_parallelism().map_or(1, |count| u32::try_from(count.get()).unwrap_or(u32::MAX)),
         load_milli: load_milli(&load),
         disk_available: 0,
     }
@@ -53,9 +48,7 @@ fn load_milli(text: &str) -> u64 {
     let (integer, fraction) = first.split_once('.').unwrap_or((first, "0"));
     let milli: String = fraction.chars().chain("000".chars()).take(3).collect();
     let integer: u64 = integer.parse().unwrap_or(0);
-    integer
-        .saturating_mul(1000)
-        .saturating_add(milli.parse().unwrap_or(0))
+    integer.saturating_mul(1000).saturating_add(milli.parse().unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -31,19 +31,9 @@ pub(super) struct Overloads {
 
 impl Overloads {
     /// Looks at the queues, and returns the instances that are overloaded.
-    pub(super) fn check(
-        &mut self,
-        instances: &[InstanceReport],
-        directories: &Directories,
-    ) -> BTreeSet<InstanceId> {
-        let running = || {
-            instances
-                .iter()
-                .filter(|instance| instance.state == InstanceState::Running)
-        };
-        let is_due = self
-            .last_check
-            .is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
+    pub(super) fn check(&mut self, instances: &[InstanceReport], directories: &Directories) -> BTreeSet<InstanceId> {
+        let running = || instances.iter().filter(|instance| instance.state == InstanceState::Running);
+        let is_due = self.last_check.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
         if is_due && running().any(|instance| instance.port.is_some()) {
             self.last_check = Some(Instant::now());
             match ports_with_full_queues() {
@@ -51,19 +41,15 @@ impl Overloads {
                     // The forwarder of an own network looks at the queue in there.
                     let full = running().filter(|instance| {
                         instance.port.is_some_and(|port| {
-                            ports.contains(&port)
-                                || directories.instance(instance.id).overload_marker().exists()
+                            ports.contains(&port) || directories.instance(instance.id).overload_marker().exists()
                         })
                     });
-                    self.seen_full
-                        .extend(full.map(|instance| (instance.id, Instant::now())));
+                    self.seen_full.extend(full.map(|instance| (instance.id, Instant::now())));
                 }
                 Err(error) => tracing::debug!(%error, "could not read the queues of sockets"),
             }
         }
-        self.seen_full.retain(|id, at| {
-            at.elapsed() < OVERLOAD_TTL && running().any(|instance| instance.id == *id)
-        });
+        self.seen_full.retain(|id, at| at.elapsed() < OVERLOAD_TTL && running().any(|instance| instance.id == *id));
         self.seen_full.keys().copied().collect()
     }
 }

@@ -76,10 +76,7 @@ mod tests {
 
     /// A disk of 100 GiB with this many MiB free.
     fn disk(free: u64) -> DiskFill {
-        DiskFill {
-            used: (100 << 30) - (free << 20),
-            free: free << 20,
-        }
+        DiskFill { used: (100 << 30) - (free << 20), free: free << 20 }
     }
 
     #[test]

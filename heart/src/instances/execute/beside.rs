@@ -20,12 +20,8 @@ impl Shared {
         one_off: OneOff,
     ) -> Result<ProcessRecord, Failure> {
         let work_dir = self.directories.instance(assigned.id);
-        let Some(instance_spec) = Specification::for_exec(&self.directories.instance(inputs)).await
-        else {
-            return Err(failure(
-                FailureCode::LaunchFailed,
-                format!("instance {inputs} is not running"),
-            ));
+        let Some(instance_spec) = Specification::for_exec(&self.directories.instance(inputs)).await else {
+            return Err(failure(FailureCode::LaunchFailed, format!("instance {inputs} is not running")));
         };
         let specification = Specification {
             instance: assigned.id,
@@ -44,21 +40,10 @@ impl Specification {
     pub(crate) async fn for_exec(instance: &WorkDirectory) -> Option<Self> {
         let run_directory = instance.run();
         let read = move || {
-            let instance_spec = StoredSpecification::read(&run_directory)
-                .ok()?
-                .specification;
-            let process = ProcessRecord::read(&run_directory)
-                .ok()?
-                .filter(|record| record.application.is_alive())?;
-            let sandbox = instance_spec.sandbox.map(|sandbox| Sandbox {
-                beside: Some(process.application),
-                ..sandbox
-            });
-            Some(Self {
-                lease: None,
-                sandbox,
-                ..instance_spec
-            })
+            let instance_spec = StoredSpecification::read(&run_directory).ok()?.specification;
+            let process = ProcessRecord::read(&run_directory).ok()?.filter(|record| record.application.is_alive())?;
+            let sandbox = instance_spec.sandbox.map(|sandbox| Sandbox { beside: Some(process.application), ..sandbox });
+            Some(Self { lease: None, sandbox, ..instance_spec })
         };
         host::spawn_blocking(read).await.ok()?
     }

@@ -23,21 +23,13 @@ use crate::instances::keep::record::KeepRecord;
 use crate::instances::keep::recover::FileWriter;
 use crate::instances::network::{HOSTS, NAME_SERVERS, mount_text};
 use crate::machine::directories::WorkDirectory;
-use crate::packages::image::{
-    DEFAULT_PORT, accounts, needs_sandbox, own_port, saved_config, unusable, volumes,
-};
+use crate::packages::image::{DEFAULT_PORT, accounts, needs_sandbox, own_port, saved_config, unusable, volumes};
 use crate::process::runs;
 use crate::process::shim::ProcessRecord;
 use crate::sandbox::{FileMount, ImageRoot, Sandbox, UserRange, VolumeMount};
 
 /// The default variables that describe the node's system, and would be wrong in an image.
-const NODE_VARIABLES: [&str; 5] = [
-    "HOME",
-    "LANG",
-    "TMPDIR",
-    "SSL_CERT_FILE",
-    "NODE_EXTRA_CA_CERTS",
-];
+const NODE_VARIABLES: [&str; 5] = ["HOME", "LANG", "TMPDIR", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];
 
 /// An instance or a command that may have an image or its own network.
 #[derive(Debug)]
@@ -99,35 +91,23 @@ impl Shared {
     }
 
     /// Finds the instances that may have written to the path of a new volume, and waits for those that stop for it.
-    async fn new_volume(
-        &self,
-        process: &ContainedProcess<'_>,
-        volume: &Volume,
-    ) -> Result<volumes::NewVolume, Failure> {
-        let carry_over = process
-            .keep
-            .filter(|keep| keep.carried_volumes.contains(&volume.path));
+    async fn new_volume(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Result<volumes::NewVolume, Failure> {
+        let carry_over = process.keep.filter(|keep| keep.carried_volumes.contains(&volume.path));
         let stopping = carry_over.map_or_else(Vec::new, |keep| keep.writers.clone());
         let (directories, application) = (self.directories.clone(), process.subject.application_id);
-        let mut writers =
-            keep::blocking(move || FileWriter::list(&directories, application, &stopping)).await?;
+        let mut writers = keep::blocking(move || FileWriter::list(&directories, application, &stopping)).await?;
         writers.retain(|writer| {
             let is_owner = writer.instance_type.as_ref().is_some_and(|name| {
                 process.instance_type == Some(name)
                     || Volume::parse(&volume.path, name).is_some_and(|own| own.name == volume.name)
             });
-            let kept = KeepRecord::read(&writer.directory)
-                .unwrap_or_default()
-                .paths;
+            let kept = KeepRecord::read(&writer.directory).unwrap_or_default().paths;
             is_owner && volume.kept_path().is_some_and(|path| !path.is_in(&kept))
         });
         for writer in writers.iter().filter(|writer| writer.is_current) {
             let record = ProcessRecord::read(&writer.directory.run());
             if let Some(record) = record.map_err(|error| keep::disk(&error))? {
-                let stopped = self
-                    .shutdown
-                    .run_until_cancelled(runs::wait(&record.shim))
-                    .await;
+                let stopped = self.shutdown.run_until_cancelled(runs::wait(&record.shim)).await;
                 stopped.ok_or_else(|| failure(FailureCode::Aborted, "the start was canceled"))?;
             }
         }
@@ -140,11 +120,7 @@ impl Shared {
     }
 
     /// The directory with the kept paths of the previous release, and the path in it that a volume inherits.
-    fn inherited(
-        &self,
-        process: &ContainedProcess<'_>,
-        volume: &Volume,
-    ) -> Option<(PathBuf, KeptPath)> {
+    fn inherited(&self, process: &ContainedProcess<'_>, volume: &Volume) -> Option<(PathBuf, KeptPath)> {
         let Inheritance { directory, paths } = process.keep?.inheritance.as_ref()?;
         let path = paths.iter().find(|path| volume.is_named_after(path))?;
         let data = self.directories.data(process.subject.application_id);
@@ -161,30 +137,16 @@ impl Shared {
             return Ok(());
         }
         let application = process.subject.application_id;
-        let name = process
-            .directories
-            .iter()
-            .find(|name| service_of_directory(name) == VOLUMES);
-        let name = name.ok_or_else(|| {
-            failure(
-                FailureCode::Disk,
-                format!("the service `{VOLUMES}` is missing"),
-            )
-        })?;
+        let name = process.directories.iter().find(|name| service_of_directory(name) == VOLUMES);
+        let name = name.ok_or_else(|| failure(FailureCode::Disk, format!("the service `{VOLUMES}` is missing")))?;
         let store = self.directories.data(application).join(name);
         let (mut all, user) = (image.volumes.clone(), sandbox.process_user());
         all.sort_by(|a, b| Path::new(&a.path).cmp(Path::new(&b.path)));
         let is_hidden = |file: &&Volume| {
-            file.is_file
-                && all
-                    .iter()
-                    .any(|other| !other.is_file && Path::new(&file.path).starts_with(&other.path))
+            file.is_file && all.iter().any(|other| !other.is_file && Path::new(&file.path).starts_with(&other.path))
         };
         if let Some(file) = all.iter().find(is_hidden) {
-            let text = format!(
-                "another volume would hide the kept file {}: remove that volume",
-                file.path
-            );
+            let text = format!("another volume would hide the kept file {}: remove that volume", file.path);
             return Err(failure(FailureCode::Disk, text));
         }
         let mounts = all.iter().map(|volume| VolumeMount::new(&store, volume));
@@ -194,8 +156,7 @@ impl Shared {
         // Inner volumes come first, so that they get their own files.
         for volume in all.iter().rev() {
             if self.inherited(process, volume).is_some() {
-                let (volume, store, release) =
-                    (volume.clone(), store.clone(), process.subject.version);
+                let (volume, store, release) = (volume.clone(), store.clone(), process.subject.version);
                 keep::blocking(move || volumes::set_aside(&volume, &store, release)).await?;
             }
             if store.join(&volume.name).symlink_metadata().is_err() {
@@ -206,8 +167,7 @@ impl Shared {
         let created = host::spawn_blocking(move || {
             let _guard = guard;
             let tree = ImageTree::open(&directory.tree_or_code(), None, Limits::default())?;
-            new.iter()
-                .try_for_each(|volume| volumes::create(volume, &store, &tree, user))?;
+            new.iter().try_for_each(|volume| volumes::create(volume, &store, &tree, user))?;
             if all.iter().any(|volume| volume.is_file) {
                 keep::save_replaced_of_all(&instances, &store)?;
             }
@@ -250,35 +210,23 @@ fn set_root(
     });
     (sandbox.home, sandbox.kept) = ("/".into(), None);
     let files = [
-        (
-            NAME_SERVERS,
-            fs::read_to_string(NAME_SERVERS).unwrap_or_default(),
-        ),
+        (NAME_SERVERS, fs::read_to_string(NAME_SERVERS).unwrap_or_default()),
         (HOSTS, "127.0.0.1 localhost\n".to_owned()),
         ("/etc/hostname", process.hostname() + "\n"),
     ];
-    let mounts = files
-        .iter()
-        .map(|(inside, text)| mount_text(process.directory, inside, text));
+    let mounts = files.iter().map(|(inside, text)| mount_text(process.directory, inside, text));
     sandbox.mounts = mounts.collect::<io::Result<_>>()?;
     Ok(account.home)
 }
 
 /// Writes the files under `contents`. Returns their mounts, and those of the source's files that no volume may cover.
-fn file_mounts(
-    process: &ContainedProcess<'_>,
-    image: &ImageSpec,
-    user: Option<u32>,
-) -> io::Result<Vec<FileMount>> {
+fn file_mounts(process: &ContainedProcess<'_>, image: &ImageSpec, user: Option<u32>) -> io::Result<Vec<FileMount>> {
     let container = &image.container;
     let copied = image.files.keys().filter(|path| {
         (container.environment.is_some() || container.read_only.contains(path))
             && image.volumes.iter().all(|volume| volume.path != **path)
     });
-    let copied = copied.map(|path| FileMount {
-        outside: None,
-        inside: path.into(),
-    });
+    let copied = copied.map(|path| FileMount { outside: None, inside: path.into() });
     let mut mounts: Vec<FileMount> = copied.collect();
     for (number, (path, template)) in container.contents.iter().enumerate() {
         let text = fill_values(template, process.env);
@@ -287,10 +235,7 @@ fn file_mounts(
             fs::set_permissions(&file, fs::Permissions::from_mode(0o755))?;
         }
         host::set_owner(&file, user)?;
-        mounts.push(FileMount {
-            outside: Some(file),
-            inside: path.into(),
-        });
+        mounts.push(FileMount { outside: Some(file), inside: path.into() });
     }
     Ok(mounts)
 }
@@ -302,9 +247,7 @@ fn set_variables(
     home: String,
     environment: &mut BTreeMap<String, String>,
 ) {
-    environment.retain(|name, _| {
-        !NODE_VARIABLES.contains(&name.as_str()) || process.env.contains_key(name)
-    });
+    environment.retain(|name, _| !NODE_VARIABLES.contains(&name.as_str()) || process.env.contains_key(name));
     for (name, value) in config.variables() {
         let is_default = name == "PATH" && !process.env.contains_key(name);
         if is_default || !environment.contains_key(name) && !name.starts_with("PM_") {
@@ -317,12 +260,7 @@ fn set_variables(
 }
 
 fn working_directory(image: &ImageSpec, config: &ImageConfig) -> PathBuf {
-    Path::new("/").join(
-        image
-            .directory
-            .as_deref()
-            .unwrap_or_else(|| config.directory()),
-    )
+    Path::new("/").join(image.directory.as_deref().unwrap_or_else(|| config.directory()))
 }
 
 fn program(image: &ImageSpec, config: &ImageConfig, port: Option<u16>) -> io::Result<ImageLaunch> {

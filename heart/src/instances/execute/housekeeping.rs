@@ -100,14 +100,8 @@ impl Executor {
 
 /// The packages and toolchains that must stay on the node.
 pub(crate) fn needed_packages(assignment: &Assignment) -> BTreeSet<Digest> {
-    let toolchains = assignment
-        .instances
-        .iter()
-        .flat_map(|assigned| assigned.runtime.toolchains());
-    let packages = assignment
-        .instances
-        .iter()
-        .map(|assigned| &assigned.package);
+    let toolchains = assignment.instances.iter().flat_map(|assigned| assigned.runtime.toolchains());
+    let packages = assignment.instances.iter().map(|assigned| &assigned.package);
     packages
         .chain(toolchains.map(|toolchain| &toolchain.package))
         .chain(assignment.builds.iter().map(|build| &build.source))
@@ -118,8 +112,7 @@ pub(crate) fn needed_packages(assignment: &Assignment) -> BTreeSet<Digest> {
 /// The directories of deleted services. Skips directories that are in use, and names that are not plain file names.
 fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> {
     let instances = assignment.instances.iter();
-    let instances =
-        instances.map(|instance| (instance.subject.application_id, &instance.directories));
+    let instances = instances.map(|instance| (instance.subject.application_id, &instance.directories));
     let builds = assignment.builds.iter();
     let builds = builds.map(|build| (build.subject.application_id, &build.directories));
     let used: Vec<(ApplicationId, &Vec<String>)> = instances.chain(builds).collect();
@@ -129,10 +122,7 @@ fn deleted_directories(assignment: &Assignment) -> Vec<(ApplicationId, String)> 
     };
     let is_name = |name: &str| Path::new(name).file_name() == Some(OsStr::new(name));
     let deleted = assignment.deleted_directories.iter();
-    deleted
-        .filter(|(application, name)| is_name(name) && !is_used(*application, name))
-        .cloned()
-        .collect()
+    deleted.filter(|(application, name)| is_name(name) && !is_used(*application, name)).cloned().collect()
 }
 
 /// Evicts packages, then flushes the disk if that `is_due`, even if a package could not be removed. True if everything

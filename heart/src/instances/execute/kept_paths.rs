@@ -71,13 +71,10 @@ impl KeepSetup<'_> {
             let paths = paths.filter(|path| !path.is_in(&record.paths));
             let paths: Vec<KeptPath> = paths.cloned().collect();
             let has_layer = self.home.is_some() && self.heart.planner.has_layers();
-            if paths.is_empty() || !(writer.code().is_dir() || has_layer && writer.layer().is_dir())
-            {
+            if paths.is_empty() || !(writer.code().is_dir() || has_layer && writer.layer().is_dir()) {
                 continue;
             }
-            if let Some(process) =
-                ProcessRecord::read(&writer.run()).map_err(|error| disk(&error))?
-            {
+            if let Some(process) = ProcessRecord::read(&writer.run()).map_err(|error| disk(&error))? {
                 self.unless_cancelled(runs::wait(&process.shim)).await?;
             }
             let step = if done.is_empty() { "first" } else { "collect" };
@@ -91,8 +88,7 @@ impl KeepSetup<'_> {
             if done.is_empty() {
                 self.step("first", self.directory, &[]).await?;
             }
-            self.step("recover", self.directory, &self.keep.paths)
-                .await?;
+            self.step("recover", self.directory, &self.keep.paths).await?;
         } else if done.is_empty() {
             return Ok(());
         }
@@ -117,8 +113,7 @@ impl KeepSetup<'_> {
             let mut recovery = Recovery::begin(&store, user)?;
             recovery.preferred = keep.preferred;
             for path in &keep.paths {
-                if path.is_in(&keep.carried) || store.join(path.path()).symlink_metadata().is_err()
-                {
+                if path.is_in(&keep.carried) || store.join(path.path()).symlink_metadata().is_err() {
                     recovery.merge(&writers, path)?;
                 }
             }
@@ -134,22 +129,12 @@ impl KeepSetup<'_> {
     }
 
     /// Runs a step of `pm kept-paths` with the files of an instance or build.
-    async fn step(
-        &self,
-        step: &str,
-        files: &WorkDirectory,
-        paths: &[KeptPath],
-    ) -> Result<(), Failure> {
+    async fn step(&self, step: &str, files: &WorkDirectory, paths: &[KeptPath]) -> Result<(), Failure> {
         let (planner, name) = (&self.heart.planner, &self.keep.directory);
         let user = self.heart.owner(self.home, self.subject)?;
-        let names = planner
-            .make_writable(files, user)
-            .and_then(|()| self.directory_names())
-            .map_err(|error| disk(&error))?;
-        let data = DataDirectories {
-            directory: self.data(),
-            names: &names,
-        };
+        let names =
+            planner.make_writable(files, user).and_then(|()| self.directory_names()).map_err(|error| disk(&error))?;
+        let data = DataDirectories { directory: self.data(), names: &names };
         let sandbox = self.home.map(|home| {
             planner.plan(SandboxInputs {
                 application: self.subject.application_id,
@@ -167,13 +152,7 @@ impl KeepSetup<'_> {
             Some(_) => (Path::new(PM), Path::new(DIRECTORIES).join(keep::SERVICE)),
             None => (self.heart.shim_program.as_ref(), self.data().join(name)),
         };
-        let first = [
-            &*pm.to_string_lossy(),
-            "kept-paths",
-            step,
-            &store.to_string_lossy(),
-        ]
-        .map(str::to_owned);
+        let first = [&*pm.to_string_lossy(), "kept-paths", step, &store.to_string_lossy()].map(str::to_owned);
         let scripts = Scripts {
             scripts: &[ShellScript::single(EXECUTE)],
             arguments: first.into_iter().chain(to_arguments(paths)).collect(),
@@ -188,19 +167,12 @@ impl KeepSetup<'_> {
             code: FailureCode::Disk,
             lease: None,
             // This step is not confined, so a package must not replace its programs.
-            sandbox: sandbox.transpose()?.map(|sandbox| Sandbox {
-                ignores_apt_layer: true,
-                ..sandbox
-            }),
+            sandbox: sandbox.transpose()?.map(|sandbox| Sandbox { ignores_apt_layer: true, ..sandbox }),
         };
         let outcome = scripts.run(&self.heart.runs, self.cancelled).await;
         outcome.map_err(|failure| {
             // A one-off command shows only the message.
-            let reason = failure
-                .output_tail
-                .lines()
-                .next()
-                .unwrap_or(&failure.message);
+            let reason = failure.output_tail.lines().next().unwrap_or(&failure.message);
             let message = format!("could not prepare the kept paths: {reason}");
             Failure { message, ..failure }
         })
@@ -211,9 +183,7 @@ impl KeepSetup<'_> {
         let mut names = vec![self.keep.directory.clone()];
         for entry in fs::read_dir(self.data())? {
             let name = entry?.file_name().to_string_lossy().into_owned();
-            if !["", keep::SERVICE, common::application::image::VOLUMES]
-                .contains(&service_of_directory(&name))
-            {
+            if !["", keep::SERVICE, common::application::image::VOLUMES].contains(&service_of_directory(&name)) {
                 names.push(name);
             }
         }

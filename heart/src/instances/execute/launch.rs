@@ -113,21 +113,13 @@ impl Launch {
     /// The mounts of the application's directories on shared storage.
     fn shared_mounts(&self) -> impl Iterator<Item = Mount> {
         let directories = &self.assigned.shared_directories;
-        let for_client = if self.is_client() {
-            &directories[..]
-        } else {
-            &[]
-        };
+        let for_client = if self.is_client() { &directories[..] } else { &[] };
         let client_mounts = shared_directories::client_mounts(for_client);
         shared_directories::mounts(directories).chain(client_mounts)
     }
 
     /// Creates the application's directories. Returns the mount that only the client of a service sees.
-    fn create_data_dirs(
-        &self,
-        data: &DataDirectories<'_>,
-        user: Option<u32>,
-    ) -> io::Result<Option<Mount>> {
+    fn create_data_dirs(&self, data: &DataDirectories<'_>, user: Option<u32>) -> io::Result<Option<Mount>> {
         data.create(user)?;
         let has_files = self.is_client() && !data.names.is_empty();
         has_files.then(|| data.mount_for_client(user)).transpose()
@@ -160,9 +152,7 @@ impl Executor {
                 executor.check_written(instance).await;
             }
             let started = outcome.as_ref().ok().cloned();
-            executor
-                .send_event(Event::Launched { instance, outcome })
-                .await;
+            executor.send_event(Event::Launched { instance, outcome }).await;
             if let Some(process) = started {
                 let supervision = Supervision {
                     instance,
@@ -196,15 +186,14 @@ impl Shared {
         let assigned = &launch.assigned;
         let user = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         shared_directories::check(&assigned.shared_directories, user).await?;
-        if let Some(network) = assigned.network.as_ref().filter(|network| {
-            !network.after.is_empty() && launch.one_off.is_none() && !launch.has_served
-        }) {
-            self.wait_for_peers(assigned.id, network, &launch.cancelled)
-                .await?;
+        if let Some(network) = assigned
+            .network
+            .as_ref()
+            .filter(|network| !network.after.is_empty() && launch.one_off.is_none() && !launch.has_served)
+        {
+            self.wait_for_peers(assigned.id, network, &launch.cancelled).await?;
         }
-        let _toolchains = self
-            .hold_toolchains(Some(&assigned.runtime), &launch.cancelled)
-            .await?;
+        let _toolchains = self.hold_toolchains(Some(&assigned.runtime), &launch.cancelled).await?;
         let subdirectory = launch.directory().map(str::to_owned);
         let mut prepared = self.prepare(&launch)?;
         self.add_container(&launch, &mut prepared).await?;
@@ -256,9 +245,7 @@ impl Shared {
         let directory = self.directories.instance(assigned.id);
         let home = self.planner.home(assigned.home.as_deref());
         let paths = ProcessPaths::of(home, &directory);
-        let port = launch
-            .port
-            .map(|allocated| own_port(assigned.network.as_ref(), &directory).unwrap_or(allocated));
+        let port = launch.port.map(|allocated| own_port(assigned.network.as_ref(), &directory).unwrap_or(allocated));
         let mut environment = environment::for_instance(assigned, port, &self.node_tags, &paths);
         let runtime = NodeRuntime::of(&assigned.runtime)?;
         let arguments = self.arguments(launch, &runtime, port)?;
@@ -318,18 +305,11 @@ impl Shared {
     }
 
     /// Adds the image and the own network of a process, if it has them.
-    async fn add_container(
-        &self,
-        launch: &Launch,
-        prepared: &mut PreparedLaunch,
-    ) -> Result<(), Failure> {
+    async fn add_container(&self, launch: &Launch, prepared: &mut PreparedLaunch) -> Result<(), Failure> {
         let assigned = &launch.assigned;
         if launch.is_client() {
             // The files of volumes belong to many users, which backups must read and restore.
-            let has_volumes = assigned
-                .directories
-                .iter()
-                .any(|name| service_of_directory(name) == VOLUMES);
+            let has_volumes = assigned.directories.iter().any(|name| service_of_directory(name) == VOLUMES);
             if has_volumes
                 && let Some(sandbox) = &mut prepared.sandbox
                 && sandbox.user.is_some()
@@ -349,19 +329,11 @@ impl Shared {
             directory: &prepared.directory,
             port: launch.port,
         };
-        let Some(image) = self
-            .containerize(
-                &process,
-                prepared.sandbox.as_mut(),
-                &mut prepared.environment,
-            )
-            .await?
+        let Some(image) = self.containerize(&process, prepared.sandbox.as_mut(), &mut prepared.environment).await?
         else {
             return Ok(());
         };
-        prepared
-            .environment
-            .retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
+        prepared.environment.retain(|name, _| name == "PATH" || !assigned.secrets.contains(name));
         prepared.paths.home = image.directory;
         if launch.one_off.is_none() {
             prepared.arguments = image.arguments;
@@ -373,12 +345,7 @@ impl Shared {
     }
 
     /// The program to start, and its arguments.
-    fn arguments(
-        &self,
-        launch: &Launch,
-        runtime: &NodeRuntime<'_>,
-        port: Option<u16>,
-    ) -> Result<Vec<String>, Failure> {
+    fn arguments(&self, launch: &Launch, runtime: &NodeRuntime<'_>, port: Option<u16>) -> Result<Vec<String>, Failure> {
         let assigned = &launch.assigned;
         let directory = self.directories.instance(assigned.id);
         let pm = match self.planner.home(assigned.home.as_deref()) {
@@ -387,25 +354,16 @@ impl Shared {
         };
         match &launch.one_off {
             Some(OneOff { command, .. }) => {
-                let program = launch
-                    .is_delegated()
-                    .then(|| pm.to_string_lossy().into_owned());
+                let program = launch.is_delegated().then(|| pm.to_string_lossy().into_owned());
                 Ok(program.into_iter().chain(command.iter().cloned()).collect())
             }
-            None if pm != Path::new(PM)
-                && assigned
-                    .static_files
-                    .values()
-                    .any(|path| path.starts_with('/')) =>
-            {
+            None if pm != Path::new(PM) && assigned.static_files.values().any(|path| path.starts_with('/')) => {
                 Err(failure(
                     FailureCode::Unsupported,
                     "this node has no sandboxes, so `static` cannot name the directory of a service",
                 ))
             }
-            None if !assigned.static_files.is_empty() => {
-                Ok(static_site::mount_arguments(pm, &assigned.static_files))
-            }
+            None if !assigned.static_files.is_empty() => Ok(static_site::mount_arguments(pm, &assigned.static_files)),
             None => runtime.arguments(&Start {
                 assigned,
                 port,
@@ -417,11 +375,7 @@ impl Shared {
     }
 
     /// Prepares the kept paths, if there are any. The client of a service uses only the directory that stores them.
-    async fn prepare_kept(
-        &self,
-        launch: &Launch,
-        directory: &WorkDirectory,
-    ) -> Result<Option<KeptMounts>, Failure> {
+    async fn prepare_kept(&self, launch: &Launch, directory: &WorkDirectory) -> Result<Option<KeptMounts>, Failure> {
         let assigned = &launch.assigned;
         let Some(keep) = &assigned.keep else {
             return Ok(None);
@@ -460,10 +414,7 @@ impl Shared {
     /// The lease that an exclusive instance needs to run, if another node could start it.
     fn lease_of(&self, assigned: &AssignedInstance) -> Option<Lease> {
         let is_fenced = self.fence_exclusive && assigned.exclusive;
-        is_fenced.then(|| Lease {
-            file: self.directories.lease(),
-            grace: assigned.stop.grace.min(FENCE_GRACE),
-        })
+        is_fenced.then(|| Lease { file: self.directories.lease(), grace: assigned.stop.grace.min(FENCE_GRACE) })
     }
 }
 

@@ -27,20 +27,12 @@ impl Executor {
                 let reason = &failure.message;
                 tracing::warn!(instance = %assigned.id, %reason, "could not lay out an instance");
             }
-            executor
-                .send_event(Event::LaidOut {
-                    instance: assigned.id,
-                    outcome,
-                })
-                .await;
+            executor.send_event(Event::LaidOut { instance: assigned.id, outcome }).await;
         });
     }
 
     /// Creates the directory of an instance that has no package.
-    pub(crate) async fn make_empty_directory(
-        &self,
-        assigned: &AssignedInstance,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn make_empty_directory(&self, assigned: &AssignedInstance) -> Result<(), Failure> {
         let code = self.directories.instance(assigned.id).code();
         host::spawn_blocking(move || std::fs::create_dir_all(code).map_err(disk))
             .await
@@ -53,8 +45,7 @@ impl Executor {
         cancelled: &CancellationToken,
     ) -> Result<(), Failure> {
         // From here on, the assignment keeps the toolchains on this node.
-        self.hold_toolchains(Some(&assigned.runtime), cancelled)
-            .await?;
+        self.hold_toolchains(Some(&assigned.runtime), cancelled).await?;
         if assigned.package.is_empty() {
             return self.make_empty_directory(assigned).await;
         }
@@ -62,10 +53,7 @@ impl Executor {
         let permit = self.copies.acquire().await;
         let _permit = permit.expect("the semaphore is never closed");
         if cancelled.is_cancelled() {
-            return Err(failure(
-                FailureCode::Aborted,
-                "the instance was not laid out: canceled",
-            ));
+            return Err(failure(FailureCode::Aborted, "the instance was not laid out: canceled"));
         }
         let owner = self.owner(assigned.home.as_deref(), &assigned.subject)?;
         let task = LayoutTask {
@@ -75,9 +63,7 @@ impl Executor {
             lease,
             owner,
         };
-        host::spawn_blocking(move || task.run())
-            .await
-            .map_err(|error| failure_of(FailureCode::Disk, &error))?
+        host::spawn_blocking(move || task.run()).await.map_err(|error| failure_of(FailureCode::Disk, &error))?
     }
 }
 
@@ -100,8 +86,7 @@ impl LayoutTask {
         for stale in self.directory.files() {
             remove_if_present(&stale).map_err(disk)?;
         }
-        self.lease
-            .save_config(self.assigned.runtime.image(), &self.directory)?;
+        self.lease.save_config(self.assigned.runtime.image(), &self.directory)?;
         let planner = &self.executor.planner;
         let is_shared = planner.has_layers() && self.assigned.home.is_some();
         if is_shared { self.share() } else { self.copy() }
@@ -110,13 +95,9 @@ impl LayoutTask {
     /// Links the shared tree of the instance's version, and creates a layer for its changes.
     fn share(&self) -> Result<(), Failure> {
         let make = |tree: &Path| self.copy_to(tree);
-        self.executor
-            .trees
-            .link(&self.assigned, &self.directory, self.owner, make, disk)?;
+        self.executor.trees.link(&self.assigned, &self.directory, self.owner, make, disk)?;
         let planner = &self.executor.planner;
-        planner
-            .make_layer(&self.directory, self.owner)
-            .map_err(disk)?;
+        planner.make_layer(&self.directory, self.owner).map_err(disk)?;
         self.executor.crash.at(CrashPoint::AfterLayOut);
         Ok(())
     }
@@ -133,21 +114,13 @@ impl LayoutTask {
     }
 
     fn copy_to(&self, target: &Path) -> Result<(), Failure> {
-        self.lease.lay_out(
-            self.assigned.runtime.image(),
-            target,
-            &self.assigned.subject,
-            self.owner,
-        )?;
+        self.lease.lay_out(self.assigned.runtime.image(), target, &self.assigned.subject, self.owner)?;
         self.executor.crash.at(CrashPoint::AfterCopy);
         Ok(())
     }
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "the signature that `map_err` needs"
-)]
+#[expect(clippy::needless_pass_by_value, reason = "the signature that `map_err` needs")]
 fn disk(error: io::Error) -> Failure {
     let text = format!("could not create the instance's directory: {error}");
     failure(FailureCode::Disk, text)

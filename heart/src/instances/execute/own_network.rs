@@ -68,10 +68,7 @@ impl Shared {
                 self.wait_for_boundary().await?;
             }
             let network = self.plan_network(sandbox, assigned, process, ports)?;
-            sandbox.network = Some(Network {
-                confined: is_confined.then_some(confined),
-                ..network
-            });
+            sandbox.network = Some(Network { confined: is_confined.then_some(confined), ..network });
             io::Result::Ok(())
         };
         added.await.map_err(|error| {
@@ -106,27 +103,18 @@ impl Shared {
         let (instance, directory) = (process.instance, process.directory);
         let listener = |(address, peer): (Ipv4Addr, &Peer)| PeerListener {
             address,
-            is_redirected: ports.all.contains(&peer.port)
-                || assigned.tcp_ports.contains(&peer.port),
+            is_redirected: ports.all.contains(&peer.port) || assigned.tcp_ports.contains(&peer.port),
             peer: peer.clone(),
         };
-        let peers: Vec<PeerListener> = peer_addresses()
-            .zip(&assigned.peers)
-            .map(listener)
-            .collect();
-        let mut hosts = format!(
-            "127.0.0.1 localhost {}\n::1 ip6-localhost\n",
-            assigned.names.join(" ")
-        );
+        let peers: Vec<PeerListener> = peer_addresses().zip(&assigned.peers).map(listener).collect();
+        let mut hosts = format!("127.0.0.1 localhost {}\n::1 ip6-localhost\n", assigned.names.join(" "));
         for PeerListener { address, peer, .. } in &peers {
             writeln!(hosts, "{address} {}", peer.names.join(" ")).map_err(io::Error::other)?;
         }
         if sandbox.image.is_none() {
             hosts.push_str(&fs::read_to_string(HOSTS).unwrap_or_default());
         }
-        sandbox
-            .mounts
-            .retain(|mount| mount.inside != Path::new(HOSTS));
+        sandbox.mounts.retain(|mount| mount.inside != Path::new(HOSTS));
         sandbox.mounts.push(mount_text(directory, HOSTS, &hosts)?);
         let node = *self.address.borrow();
         let listen = match node {
@@ -138,9 +126,7 @@ impl Shared {
         name_servers.retain(IpAddr::is_loopback);
         Ok(Network {
             confined: None,
-            incoming: ports
-                .forwarded
-                .map(|(allocated, own)| (SocketAddr::new(listen, allocated), own)),
+            incoming: ports.forwarded.map(|(allocated, own)| (SocketAddr::new(listen, allocated), own)),
             tcp_ports: assigned.tcp_ports.clone(),
             peers,
             peers_file: self.directories.peers_of(instance),
@@ -163,29 +149,14 @@ impl Shared {
         let deadline = Instant::now() + AFTER_TIMEOUT;
         let mut ticker = tokio::time::interval(PEER_POLL_INTERVAL);
         while cancelled.run_until_cancelled(ticker.tick()).await.is_some() {
-            let text = tokio::fs::read(self.directories.peers_of(instance))
-                .await
-                .unwrap_or_default();
-            let peers: Vec<Peer> =
-                serde_json::from_slice(&text).unwrap_or_else(|_| network.peers.clone());
-            let is_awaited = |name: &&String| {
-                network
-                    .after
-                    .iter()
-                    .any(|awaited| awaited.as_str() == *name)
-            };
-            let absent = peers
-                .iter()
-                .filter(|peer| peer.targets.is_empty() && peer.instances.is_empty());
-            match absent
-                .filter_map(|peer| peer.names.first())
-                .find(is_awaited)
-            {
+            let text = tokio::fs::read(self.directories.peers_of(instance)).await.unwrap_or_default();
+            let peers: Vec<Peer> = serde_json::from_slice(&text).unwrap_or_else(|_| network.peers.clone());
+            let is_awaited = |name: &&String| network.after.iter().any(|awaited| awaited.as_str() == *name);
+            let absent = peers.iter().filter(|peer| peer.targets.is_empty() && peer.instances.is_empty());
+            match absent.filter_map(|peer| peer.names.first()).find(is_awaited) {
                 None => return Ok(()),
                 Some(name) if Instant::now() > deadline => {
-                    let text = format!(
-                        "`{name}`, which it must start after, was not ready within 15 minutes"
-                    );
+                    let text = format!("`{name}`, which it must start after, was not ready within 15 minutes");
                     return Err(failure(FailureCode::LaunchFailed, text));
                 }
                 Some(_) => {}

@@ -49,12 +49,7 @@ impl Executor {
             if let Err(error) = &outcome {
                 tracing::error!(%instance, %error, "could not delete an instance's directory");
             }
-            executor
-                .send_event(Event::Removed {
-                    instance,
-                    is_gone: outcome.is_ok(),
-                })
-                .await;
+            executor.send_event(Event::Removed { instance, is_gone: outcome.is_ok() }).await;
         });
     }
 }

@@ -10,9 +10,7 @@ use super::Executor;
 use crate::cluster::follow::Assignments;
 use crate::failure::failure;
 use crate::instances::health::page::Server;
-use crate::instances::health::{
-    HealthState, LISTEN_INTERVAL, StartCheck, Verdict, detect_stale_bind, stops_listening,
-};
+use crate::instances::health::{HealthState, LISTEN_INTERVAL, StartCheck, Verdict, detect_stale_bind, stops_listening};
 use crate::instances::local::Event;
 use crate::process::ending::{End, final_output};
 use crate::process::runs;
@@ -59,33 +57,20 @@ impl Executor {
     /// The start check of an instance that is laid out.
     pub(super) fn start_check(&self, assigned: &AssignedInstance, port: Option<u16>) -> StartCheck {
         let mut check = StartCheck::of(assigned, port, *self.address.borrow());
-        check.add_container(
-            assigned,
-            &self.directories.instance(assigned.id),
-            &self.runs,
-        );
+        check.add_container(assigned, &self.directories.instance(assigned.id), &self.runs);
         check
     }
     /// The last output of an instance's present run.
     pub(crate) async fn final_output(&self, instance: InstanceId) -> String {
         let run_directory = self.directories.instance(instance).run();
-        host::spawn_blocking(move || final_output(&run_directory))
-            .await
-            .unwrap_or_default()
+        host::spawn_blocking(move || final_output(&run_directory)).await.unwrap_or_default()
     }
 
     /// Kills a run at once, because a hung process would use up its grace period. Returns false if that fails.
     pub(crate) async fn kill_hung(&self, instance: InstanceId, run: u64, reason: String) -> bool {
-        let failure = Failure {
-            output_tail: self.final_output(instance).await,
-            ..failure(FailureCode::Unhealthy, reason)
-        };
-        self.send_event(Event::CheckFailed {
-            instance,
-            run,
-            failure,
-        })
-        .await;
+        let failure =
+            Failure { output_tail: self.final_output(instance).await, ..failure(FailureCode::Unhealthy, reason) };
+        self.send_event(Event::CheckFailed { instance, run, failure }).await;
         runs::ensure_killed(&self.directories.instance(instance).run(), instance, 1).await
     }
 
@@ -97,11 +82,7 @@ impl Executor {
 
     /// Supervises a process that an earlier heart started and that should run. Its start check comes from an
     /// assignment, which may not have arrived yet.
-    pub(crate) fn supervise_once_assigned(
-        &self,
-        mut supervision: Supervision,
-        mut assignments: Assignments,
-    ) {
+    pub(crate) fn supervise_once_assigned(&self, mut supervision: Supervision, mut assignments: Assignments) {
         let executor = self.clone();
         self.spawn(async move {
             let (instance, port) = (supervision.instance, supervision.port);
@@ -124,30 +105,18 @@ async fn check_of(
     assignments: &mut Assignments,
 ) -> Option<StartCheck> {
     let of = |assignment: &Option<Arc<Assignment>>| {
-        let mut instances = assignment
-            .iter()
-            .flat_map(|assignment| &assignment.instances);
-        instances
-            .find(|assigned| assigned.id == instance)
-            .map(|assigned| executor.start_check(assigned, port))
+        let mut instances = assignment.iter().flat_map(|assignment| &assignment.instances);
+        instances.find(|assigned| assigned.id == instance).map(|assigned| executor.start_check(assigned, port))
     };
-    let found = assignments
-        .wait_for(|assignment| of(assignment).is_some())
-        .await;
+    let found = assignments.wait_for(|assignment| of(assignment).is_some()).await;
     found.ok().and_then(|assignment| of(&assignment))
 }
 
 impl Supervision {
     /// Reports the start check, the health and the end of the process. Stops when the heart shuts down.
     pub(crate) async fn watch(&self, executor: &Executor) {
-        let server = self
-            .check
-            .as_ref()
-            .and_then(|check| Server::of(check, &self.process.shim, self.run));
-        executor
-            .servers
-            .lock()
-            .extend(server.map(|server| (self.instance, server)));
+        let server = self.check.as_ref().and_then(|check| Server::of(check, &self.process.shim, self.run));
+        executor.servers.lock().extend(server.map(|server| (self.instance, server)));
         tokio::select! {
             () = self.watch_until_exit(executor) => {}
             () = executor.shutdown.cancelled() => {}
@@ -181,11 +150,7 @@ impl Supervision {
             }
             if passed.is_ok() {
                 self.record_passed(executor);
-                let passed = Event::Passed {
-                    instance,
-                    run,
-                    unready: unready.clone(),
-                };
+                let passed = Event::Passed { instance, run, unready: unready.clone() };
                 executor.send_event(passed).await;
             }
         }
@@ -206,11 +171,7 @@ impl Supervision {
         {
             fault = Some(failure.clone());
             failure.output_tail = executor.final_output(instance).await;
-            let failed = Event::CheckFailed {
-                instance,
-                run,
-                failure,
-            };
+            let failed = Event::CheckFailed { instance, run, failure };
             executor.send_event(failed).await;
         }
         let ended = end.await;
@@ -234,11 +195,7 @@ impl Supervision {
             };
             tracing::info!(instance = %self.instance, ?unready, "the health of an instance changed");
             let (instance, run) = (self.instance, self.run);
-            let changed = Event::HealthChanged {
-                instance,
-                run,
-                unready,
-            };
+            let changed = Event::HealthChanged { instance, run, unready };
             executor.send_event(changed).await;
         }
     }
@@ -282,21 +239,12 @@ impl Supervision {
         let was_cut_off = end.was_cut_off;
         if end.has_succeeded {
             let (instance, run) = (self.instance, self.run);
-            executor
-                .send_event(Event::Succeeded { instance, run })
-                .await;
+            executor.send_event(Event::Succeeded { instance, run }).await;
         }
         // This must finish before anything restarts, because the log has one writer at a time.
         drop(host::spawn_blocking(move || end.append_to_log(&message)).await);
         executor.check_written(self.instance).await;
-        executor
-            .send_event(Event::Ended {
-                instance: self.instance,
-                run: self.run,
-                failure,
-                was_cut_off,
-            })
-            .await;
+        executor.send_event(Event::Ended { instance: self.instance, run: self.run, failure, was_cut_off }).await;
     }
 }
 
@@ -323,11 +271,7 @@ mod tests {
         let supervision = Supervision {
             instance: InstanceId(1),
             run: 1,
-            process: ProcessRecord {
-                application: shim.clone(),
-                shim,
-                output_pipe: 0,
-            },
+            process: ProcessRecord { application: shim.clone(), shim, output_pipe: 0 },
             port: Some(at.port()),
             check: Some(StartCheck::Listens {
                 watches_other_ports: false,

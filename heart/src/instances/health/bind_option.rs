@@ -23,9 +23,7 @@ pub(super) fn of(program: &Program) -> Option<&'static str> {
     let Program::Command { launch_command } = program else {
         return None;
     };
-    let mut words = launch_command
-        .split_ascii_whitespace()
-        .map(|word| word.rsplit('/').next().unwrap_or(word));
+    let mut words = launch_command.split_ascii_whitespace().map(|word| word.rsplit('/').next().unwrap_or(word));
     words.find_map(|word| {
         let found = OPTIONS.iter().find(|(name, _)| *name == word);
         found.map(|(_, option)| *option)
@@ -40,15 +38,10 @@ mod tests {
     fn known_server_is_recognized_behind_a_wrapper_command() {
         for (launch_command, expected) in [
             ("python3 -m http.server %(port)d", Some("--bind ADDRESS")),
-            (
-                "node_modules/.bin/vite --port %(port)d",
-                Some("--host ADDRESS"),
-            ),
+            ("node_modules/.bin/vite --port %(port)d", Some("--host ADDRESS")),
             ("node server.js", None),
         ] {
-            let program = Program::Command {
-                launch_command: launch_command.to_owned(),
-            };
+            let program = Program::Command { launch_command: launch_command.to_owned() };
             assert_eq!(of(&program), expected);
         }
     }

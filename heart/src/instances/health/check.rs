@@ -48,16 +48,12 @@ impl HealthCheck {
     }
 
     /// The health check of an instance's image; none if it has none.
-    pub(super) fn for_image(
-        assigned: &AssignedInstance,
-        directory: &WorkDirectory,
-        runs: &Runs,
-    ) -> Option<Self> {
+    pub(super) fn for_image(assigned: &AssignedInstance, directory: &WorkDirectory, runs: &Runs) -> Option<Self> {
         let image = assigned.runtime.image()?;
-        let configured = image.health.clone().map(|check| HealthCommand {
-            arguments: image.container.mark_arguments(check.arguments),
-            ..check
-        });
+        let configured = image
+            .health
+            .clone()
+            .map(|check| HealthCommand { arguments: image.container.mark_arguments(check.arguments), ..check });
         let check = configured
             .or_else(|| saved_config(directory).ok()?.health())
             .filter(|check| !check.arguments.is_empty())?;
@@ -83,20 +79,13 @@ impl HealthCheck {
     /// Sends one request. An error is a sentence that says what is wrong.
     pub(super) async fn run(&self, address: SocketAddr, timeout: Duration) -> Result<(), String> {
         if let Some(command) = &self.command {
-            return command
-                .run(&self.secrets, timeout)
-                .await
-                .map_err(|(ending, output)| {
-                    let excerpt = self.summarize(&output);
-                    let colon = if excerpt.is_empty() { "" } else { ": " };
-                    format!("the image's health check {ending}{colon}{excerpt}")
-                });
+            return command.run(&self.secrets, timeout).await.map_err(|(ending, output)| {
+                let excerpt = self.summarize(&output);
+                let colon = if excerpt.is_empty() { "" } else { ": " };
+                format!("the image's health check {ending}{colon}{excerpt}")
+            });
         }
-        let probe = Probe {
-            address,
-            hostname: self.hostname.as_deref(),
-            path: &self.spec.path,
-        };
+        let probe = Probe { address, hostname: self.hostname.as_deref(), path: &self.spec.path };
         let problem = match tokio::time::timeout(timeout, probe.send()).await {
             Ok(Ok(answer)) if answer.status < 400 => return Ok(()),
             Ok(Ok(answer)) => {
@@ -114,9 +103,7 @@ impl HealthCheck {
 
     /// The beginning of a response in one line, without secrets.
     fn summarize(&self, prefix: &[u8]) -> String {
-        let masks = self
-            .masks
-            .get_or_init(|| Masks::of(self.secrets.masked()).map(Arc::new));
+        let masks = self.masks.get_or_init(|| Masks::of(self.secrets.masked()).map(Arc::new));
         excerpt(masks.clone(), prefix)
     }
 }

@@ -29,11 +29,7 @@ pub(super) struct CommandProbe {
 
 impl CommandProbe {
     /// Runs the command once. An error says how it ended, and has the beginning of its output.
-    pub(super) async fn run(
-        &self,
-        secrets: &Secrets,
-        timeout: Duration,
-    ) -> Result<(), (String, Vec<u8>)> {
+    pub(super) async fn run(&self, secrets: &Secrets, timeout: Duration) -> Result<(), (String, Vec<u8>)> {
         let not_started = |reason: String| (format!("could not run: {reason}"), Vec::new());
         let (streams, output) = streams().map_err(|error| not_started(error.to_string()))?;
         let instance_spec = Specification::for_exec(&self.directory).await;
@@ -44,23 +40,14 @@ impl CommandProbe {
             stop_signal: StopSignal::Kill,
             ..instance_spec.ok_or_else(|| not_started("the instance has ended".to_owned()))?
         };
-        let launched = self
-            .runs
-            .launch(specification, self.directory.health_run())
-            .await;
+        let launched = self.runs.launch(specification, self.directory.health_run()).await;
         let process = launched.map_err(|failure| not_started(failure.message))?;
-        if tokio::time::timeout(timeout, runs::wait(&process.shim))
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(timeout, runs::wait(&process.shim)).await.is_err() {
             runs::request_stop(&process);
             runs::wait(&process.shim).await;
             return Err(("did not end in time".to_owned(), Vec::new()));
         }
-        let ending = ExitRecord::read(&self.directory.health_run())
-            .ok()
-            .flatten()
-            .map(|record| record.ending);
+        let ending = ExitRecord::read(&self.directory.health_run()).ok().flatten().map(|record| record.ending);
         if ending == Some(Ending::Exited { code: 0 }) {
             return Ok(());
         }

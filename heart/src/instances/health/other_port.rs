@@ -29,10 +29,7 @@ const USUAL_TIMEOUT: Span = Span::seconds(60);
 pub(super) fn is_watched(assigned: &AssignedInstance) -> bool {
     assigned.env.contains_key(PLAN)
         && assigned.start_timeout <= USUAL_TIMEOUT
-        && assigned
-            .network
-            .as_ref()
-            .is_none_or(|network| network.uses_allocated_port)
+        && assigned.network.as_ref().is_none_or(|network| network.uses_allocated_port)
 }
 
 /// Returns once the instance has kept serving HTTP on exactly one port that is not `assigned`.
@@ -74,23 +71,13 @@ async fn serves_http_beside(shim: &ProcessIdentity, port: u16) -> bool {
         Ok(runtime.block_on(serves_http(port)))
     };
     // If the probe fails, the start check continues until its timeout.
-    std::thread::Builder::new()
-        .spawn(move || sender.send(probe()))
-        .is_ok()
-        && matches!(receiver.await, Ok(Ok(true)))
+    std::thread::Builder::new().spawn(move || sender.send(probe())).is_ok() && matches!(receiver.await, Ok(Ok(true)))
 }
 
 /// True if a port responds with any status. The front page might be slow, or wait for a database.
 async fn serves_http(port: u16) -> bool {
-    for address in [
-        SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
-        SocketAddr::from((Ipv6Addr::LOCALHOST, port)),
-    ] {
-        let probe = Probe {
-            address,
-            hostname: None,
-            path: "/favicon.ico",
-        };
+    for address in [SocketAddr::from((Ipv4Addr::LOCALHOST, port)), SocketAddr::from((Ipv6Addr::LOCALHOST, port))] {
+        let probe = Probe { address, hostname: None, path: "/favicon.ico" };
         if matches!(timeout(INTERVAL, probe.send()).await, Ok(Ok(_))) {
             return true;
         }

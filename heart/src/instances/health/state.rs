@@ -35,11 +35,7 @@ pub(crate) enum Verdict {
 impl HealthState {
     /// The state of an instance that has just passed its start check, or that was adopted in this state.
     pub(crate) const fn begin(is_ready: bool) -> Self {
-        Self {
-            failures: 0,
-            was_healthy: is_ready,
-            is_ready,
-        }
+        Self { failures: 0, was_healthy: is_ready, is_ready }
     }
 
     /// Applies the next response of the health path.
@@ -71,11 +67,7 @@ mod tests {
     use crate::tests::samples;
 
     fn verdicts(mut state: HealthState, answers: &str) -> Vec<char> {
-        let spec = HealthSpec {
-            unhealthy_after: 2,
-            restart_after: 4,
-            ..samples::health()
-        };
+        let spec = HealthSpec { unhealthy_after: 2, restart_after: 4, ..samples::health() };
         let answers = answers.chars().map(|answer| match answer {
             '+' => Ok(()),
             _ => Err("no".to_owned()),

@@ -17,8 +17,8 @@ use rustix::fs::OFlags;
 
 use super::record::KeepRecord;
 use super::written::{
-    ENTRIES_MAX, REPORTED_MAX, has_only_data, is_disposable, is_new, is_one_of, is_written,
-    kept_path, list_entries, start_of, strip_sidecar_suffix, written_since,
+    ENTRIES_MAX, REPORTED_MAX, has_only_data, is_disposable, is_new, is_one_of, is_written, kept_path, list_entries,
+    start_of, strip_sidecar_suffix, written_since,
 };
 use crate::failure::failure;
 use crate::machine::directories::WorkDirectory;
@@ -117,8 +117,7 @@ pub(crate) fn check_no_new_database(
 /// True if one of these paths is a file that would be taken for a directory once it is gone. Blocks.
 pub(crate) fn has_file_without_extension(directory: &WorkDirectory, paths: &[String]) -> bool {
     let mut paths = paths.iter().map(Path::new);
-    paths
-        .any(|path| path.is_relative() && path.extension().is_none() && has_header(directory, path))
+    paths.any(|path| path.is_relative() && path.extension().is_none() && has_header(directory, path))
 }
 
 /// Fails if release commands have written to a database that would be deleted with their directory. Blocks.
@@ -129,9 +128,7 @@ pub(crate) fn check_no_lost_database(
 ) -> Result<(), Failure> {
     let mut files = written_since(directory, since).into_iter();
     let lost = files.find(|(path, _)| !is_temporary(path) && has_header(directory, path));
-    lost.map_or(Ok(()), |(path, _)| {
-        Err(lost_database(directory, &path, subject))
-    })
+    lost.map_or(Ok(()), |(path, _)| Err(lost_database(directory, &path, subject)))
 }
 
 fn lost_database(directory: &WorkDirectory, path: &Path, subject: &Subject) -> Failure {
@@ -174,9 +171,7 @@ fn is_database(directory: &WorkDirectory, path: &Path, metadata: &Metadata) -> b
     let name = path.file_name().unwrap_or_default();
     let name = name.to_string_lossy().to_ascii_lowercase();
     let is_named = SQLITE_EXTENSIONS.iter().any(|end| name.ends_with(end));
-    metadata.is_file()
-        && !name.contains("cache")
-        && (is_named && metadata.len() == 0 || has_header(directory, path))
+    metadata.is_file() && !name.contains("cache") && (is_named && metadata.len() == 0 || has_header(directory, path))
 }
 
 /// The databases that were created after a time.
@@ -212,8 +207,7 @@ fn covering_paths(directory: &WorkDirectory, files: &[PathBuf]) -> Vec<KeptPath>
     for file in files {
         if paths.len() < DATABASES_MAX && !file.ancestors().any(|path| paths.contains(path)) {
             // The neighbors of a database in a project's `tmp`, such as PID files, must not persist.
-            let is_alone =
-                !directory.has_image() && is_temporary(file) && file.extension().is_some();
+            let is_alone = !directory.has_image() && is_temporary(file) && file.extension().is_some();
             let parents = file.ancestors().skip(1).take_while(|path| {
                 let is_own = file.parent() == Some(path) || is_new(directory, path);
                 is_own && !is_alone && has_only_data(directory, path)

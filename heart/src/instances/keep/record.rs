@@ -84,8 +84,7 @@ impl KeepRecord {
         let is_empty = |path: &&KeptPath| {
             let stored = self.stored_path(path);
             match open_below(&store, stored, OFlags::PATH | OFlags::DIRECTORY) {
-                Ok(opened) => fs::read_dir(descriptor_path(&opened))
-                    .is_ok_and(|mut entries| entries.next().is_none()),
+                Ok(opened) => fs::read_dir(descriptor_path(&opened)).is_ok_and(|mut entries| entries.next().is_none()),
                 Err(errno) => errno == Errno::NOENT,
             }
         };
@@ -93,10 +92,7 @@ impl KeepRecord {
     }
 
     /// Records that the store has what an instance wrote to these paths.
-    pub(crate) fn record_carried(
-        directory: &WorkDirectory,
-        paths: Vec<KeptPath>,
-    ) -> io::Result<()> {
+    pub(crate) fn record_carried(directory: &WorkDirectory, paths: Vec<KeptPath>) -> io::Result<()> {
         let _guard = lock_records();
         let mut record = Self::read(directory)?;
         record.paths.extend(paths);
@@ -119,10 +115,7 @@ impl KeepRecord {
                 record.links.insert(path.clone(), Vec::new());
             }
         }
-        let mounts = KeptMounts {
-            store: store.clone(),
-            directories: record.directories.keys().cloned().collect(),
-        };
+        let mounts = KeptMounts { store: store.clone(), directories: record.directories.keys().cloned().collect() };
         (record.paths, record.store) = (paths, store);
         record.write(directory)?;
         Ok(mounts)
@@ -143,11 +136,7 @@ fn inode_of_directory(store: &File, path: &Path) -> Option<u64> {
 }
 
 /// Records the volumes of an image, which a restore replaces like kept directories. Blocks.
-pub(crate) fn record_volumes(
-    directory: &WorkDirectory,
-    store: PathBuf,
-    volumes: &[Volume],
-) -> io::Result<()> {
+pub(crate) fn record_volumes(directory: &WorkDirectory, store: PathBuf, volumes: &[Volume]) -> io::Result<()> {
     let _guard = lock_records();
     let opened = File::open(&store)?;
     let directories = volumes
@@ -155,15 +144,8 @@ pub(crate) fn record_volumes(
         .map(|volume| Path::new(&volume.name))
         .filter_map(|name| Some((name.to_owned(), inode_of_directory(&opened, name)?)))
         .collect();
-    let mut record = KeepRecord {
-        store,
-        directories,
-        ..KeepRecord::default()
-    };
-    for (path, volume) in volumes
-        .iter()
-        .filter_map(|volume| Some((volume.kept_path()?, volume)))
-    {
+    let mut record = KeepRecord { store, directories, ..KeepRecord::default() };
+    for (path, volume) in volumes.iter().filter_map(|volume| Some((volume.kept_path()?, volume))) {
         if volume.is_file {
             // Until the sandbox makes the link, the file may be the image's own, which must never be saved.
             let files = match File::open(directory.written()) {
@@ -257,11 +239,7 @@ fn replacements(written: &File, path: &KeptPath) -> io::Result<Vec<(PathBuf, Opt
 }
 
 fn stamps(files: &[(PathBuf, Option<File>)]) -> io::Result<Vec<Stamp>> {
-    files
-        .iter()
-        .filter_map(|(_, file)| file.as_ref())
-        .map(stamp)
-        .collect()
+    files.iter().filter_map(|(_, file)| file.as_ref()).map(stamp).collect()
 }
 
 /// Opens a file of the instance; none if something else is there, such as the link.
@@ -311,10 +289,7 @@ mod tests {
     fn store_is_found_in_a_data_directory_that_was_moved() {
         let heart = tempfile::tempdir().unwrap();
         let directory = WorkDirectory::at(heart.path().join("instances/1"));
-        let record = KeepRecord {
-            store: "/old/heart/data/6/keep".into(),
-            ..KeepRecord::default()
-        };
+        let record = KeepRecord { store: "/old/heart/data/6/keep".into(), ..KeepRecord::default() };
         record.write(&directory).unwrap();
 
         let store = KeepRecord::read(&directory).unwrap().store;

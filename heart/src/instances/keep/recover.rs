@@ -45,33 +45,19 @@ impl FileWriter {
         application: ApplicationId,
         current: &[InstanceId],
     ) -> io::Result<Vec<Self>> {
-        let paths = [
-            logs::list(&directories.instances())?,
-            logs::list(&directories.retained())?,
-        ];
-        let writers = paths
-            .concat()
-            .into_iter()
-            .map(WorkDirectory::at)
-            .filter_map(|directory| {
-                let (owner, instance_type, is_current) =
-                    match StoredLog::live(directory.log(), &directories.logs()) {
-                        Some(StoredLog { owner, .. }) => (
-                            owner.application,
-                            owner.instance_type,
-                            current.contains(&owner.instance),
-                        ),
-                        None => {
-                            let record = RetainedInstance::read(&directory).ok()?;
-                            (record.application, record.instance_type, false)
-                        }
-                    };
-                (owner == application).then_some(Self {
-                    directory,
-                    instance_type,
-                    is_current,
-                })
-            });
+        let paths = [logs::list(&directories.instances())?, logs::list(&directories.retained())?];
+        let writers = paths.concat().into_iter().map(WorkDirectory::at).filter_map(|directory| {
+            let (owner, instance_type, is_current) = match StoredLog::live(directory.log(), &directories.logs()) {
+                Some(StoredLog { owner, .. }) => {
+                    (owner.application, owner.instance_type, current.contains(&owner.instance))
+                }
+                None => {
+                    let record = RetainedInstance::read(&directory).ok()?;
+                    (record.application, record.instance_type, false)
+                }
+            };
+            (owner == application).then_some(Self { directory, instance_type, is_current })
+        });
         Ok(writers.collect())
     }
 
@@ -82,10 +68,7 @@ impl FileWriter {
 
     fn may_write(&self) -> bool {
         let run = self.directory.run();
-        matches!(
-            (ProcessRecord::read(&run), ExitRecord::read(&run)),
-            (Ok(Some(_)), Ok(None))
-        )
+        matches!((ProcessRecord::read(&run), ExitRecord::read(&run)), (Ok(Some(_)), Ok(None)))
     }
 
     /// Its changes at a path that have not been carried over. Blocks.
@@ -96,9 +79,7 @@ impl FileWriter {
         let mut found = changes(&self.directory, path.relative());
         // The path itself cannot become a link, and an image's directory cannot become a file.
         found.retain(|(entry, metadata)| {
-            let is_below = entry
-                .parent()
-                .is_some_and(|parent| parent.starts_with(path.relative()));
+            let is_below = entry.parent().is_some_and(|parent| parent.starts_with(path.relative()));
             let may_be_file = !(path.is_in_image() && path.is_directory());
             is_below || metadata.is_dir() || metadata.is_file() && may_be_file
         });
@@ -123,13 +104,7 @@ impl Recovery {
         let root = store.with_file_name("@filling");
         remove_if_present(&root)?;
         *RECOVERIES.lock() += 1;
-        Ok(Self {
-            preferred: None,
-            root,
-            user,
-            copied: BTreeSet::new(),
-            carried: Vec::new(),
-        })
+        Ok(Self { preferred: None, root, user, copied: BTreeSet::new(), carried: Vec::new() })
     }
 
     /// The directory with the files to use, and those that were set aside.
@@ -149,10 +124,7 @@ impl Recovery {
 
     /// Copies what was written to a path. Blocks.
     pub(crate) fn merge(&mut self, writers: &[FileWriter], path: &KeptPath) -> io::Result<()> {
-        let mut all: Vec<_> = writers
-            .iter()
-            .map(|one| (one, one.changes_at(path)))
-            .collect();
+        let mut all: Vec<_> = writers.iter().map(|one| (one, one.changes_at(path))).collect();
         all.retain(|(_, entries)| !entries.is_empty());
         all.sort_by_cached_key(|(writer, entries)| {
             let times = entries.iter().map(|(_, one)| one.modified().ok());
@@ -163,9 +135,9 @@ impl Recovery {
         self.check_space(entries.fold(0, |sum, (_, one)| one.len().saturating_add(sum)))?;
         let mut taken: BTreeSet<PathBuf> = BTreeSet::new();
         for (writer, entries) in all {
-            let markers = entries.iter().filter(|(entry, metadata)| {
-                metadata.is_file() && is_one_of(entry.file_name(), &DATABASE_MARKERS)
-            });
+            let markers = entries
+                .iter()
+                .filter(|(entry, metadata)| metadata.is_file() && is_one_of(entry.file_name(), &DATABASE_MARKERS));
             let databases: Vec<&Path> = markers.filter_map(|(entry, _)| entry.parent()).collect();
             // The files of a database stay together.
             let unit_of = |entry: &Path| match databases.iter().find(|one| entry.starts_with(one)) {
@@ -179,11 +151,7 @@ impl Recovery {
                 for (entry, metadata) in &entries {
                     let is_taken = unit_of(entry).ancestors().any(|one| taken.contains(one))
                         || !metadata.is_dir() && self.copied.contains(&self.files().join(entry));
-                    let target = if is_taken {
-                        self.set_aside().join(id)
-                    } else {
-                        self.files()
-                    };
+                    let target = if is_taken { self.set_aside().join(id) } else { self.files() };
                     self.copy(&source, entry, &target)?;
                 }
                 // The files of one that may still write stay, in case this copy is torn.
@@ -198,12 +166,7 @@ impl Recovery {
     }
 
     /// Copies the contents of a directory below `source` into `target`, and gives them the owner of `target`. Blocks.
-    pub(crate) fn copy_directory(
-        &self,
-        source: &File,
-        path: &Path,
-        target: &Path,
-    ) -> io::Result<()> {
+    pub(crate) fn copy_directory(&self, source: &File, path: &Path, target: &Path) -> io::Result<()> {
         let directory = match open_below(source, path, OFlags::DIRECTORY) {
             // No process has used the path yet.
             Err(Errno::NOENT) => return Ok(()),
@@ -233,11 +196,7 @@ impl Recovery {
 
     /// Sparse files and hard links grow in a copy, and the heart has no quota.
     fn check_space(&self, needed: u64) -> io::Result<()> {
-        let free = self
-            .root
-            .parent()
-            .and_then(host::free_bytes)
-            .unwrap_or(u64::MAX);
+        let free = self.root.parent().and_then(host::free_bytes).unwrap_or(u64::MAX);
         if needed > free.saturating_sub(DISK_RESERVE_BYTES) {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -267,8 +226,7 @@ impl Recovery {
     /// Records that the files are in the service, so that they do not return after the application has deleted them.
     pub(crate) fn finish(&self) -> io::Result<()> {
         let mut carried = self.carried.iter();
-        carried
-            .try_for_each(|(writer, path)| KeepRecord::record_carried(writer, vec![path.clone()]))
+        carried.try_for_each(|(writer, path)| KeepRecord::record_carried(writer, vec![path.clone()]))
     }
 }
 
@@ -323,33 +281,21 @@ mod tests {
                 host::write_private(&file, id.as_bytes()).unwrap();
             }
             fs::write(directory.image_config(), "{}").unwrap();
-            FileWriter {
-                directory,
-                instance_type: None,
-                is_current: id == "2",
-            }
+            FileWriter { directory, instance_type: None, is_current: id == "2" }
         };
         let old = writer("1", &["a.db", "a.db-wal", "photo", "link/file", "pg/1"]);
         let new = writer("2", &["a.db", "pg/PG_VERSION"]);
         symlink(heart.path(), new.directory.written().join("srv/link")).unwrap();
         let mut recovery = Recovery::begin(&heart.path().join("store"), None).unwrap();
 
-        recovery
-            .merge(&[old, new], &KeptPath::in_image("/srv").unwrap())
-            .unwrap();
+        recovery.merge(&[old, new], &KeptPath::in_image("/srv").unwrap()).unwrap();
 
-        let (used, aside) = (
-            recovery.files().join("srv"),
-            recovery.set_aside().join("1/srv"),
-        );
+        let (used, aside) = (recovery.files().join("srv"), recovery.set_aside().join("1/srv"));
         assert_eq!(fs::read(used.join("a.db")).unwrap(), b"2");
         assert_eq!(fs::read(aside.join("a.db")).unwrap(), b"1");
         assert!(used.join("photo").exists() && used.join("link").is_symlink());
         for name in ["a.db-wal", "link/file", "pg/1"] {
-            assert!(
-                aside.join(name).exists() && !used.join(name).exists(),
-                "{name}"
-            );
+            assert!(aside.join(name).exists() && !used.join(name).exists(), "{name}");
         }
     }
 }

@@ -70,26 +70,12 @@ pub(crate) fn retain(
     if !has_data(&directory) {
         return Ok(());
     }
-    move_to_retained(
-        directories,
-        &directory,
-        &instance.to_string(),
-        (application, instance_type),
-    )
+    move_to_retained(directories, &directory, &instance.to_string(), (application, instance_type))
 }
 
 /// Moves the directory of release commands. Blocks.
-pub(crate) fn retain_release(
-    directories: &Directories,
-    application: ApplicationId,
-    job: JobId,
-) -> io::Result<()> {
-    move_to_retained(
-        directories,
-        &directories.build(job),
-        &format!("release-{job}"),
-        (application, None),
-    )
+pub(crate) fn retain_release(directories: &Directories, application: ApplicationId, job: JobId) -> io::Result<()> {
+    move_to_retained(directories, &directories.build(job), &format!("release-{job}"), (application, None))
 }
 
 fn move_to_retained(
@@ -132,11 +118,7 @@ fn move_to_retained(
 /// Enforces the limits until the heart ends.
 pub(crate) async fn enforce_limits(directories: Directories, shutdown: CancellationToken) {
     let mut interval = host::ticker(CHECK_INTERVAL);
-    while shutdown
-        .run_until_cancelled(interval.tick())
-        .await
-        .is_some()
-    {
+    while shutdown.run_until_cancelled(interval.tick()).await.is_some() {
         let directories = directories.clone();
         // This fails only while the process ends.
         drop(host::spawn_blocking(move || prune(&directories, &[], 0)).await);
@@ -149,8 +131,8 @@ pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missin
     let recoveries = RECOVERIES.lock();
     let remove = |directory: &WorkDirectory| {
         // The record goes first, so that a partly removed directory is never carried over.
-        let removed = remove_if_present(&directory.retention_record())
-            .and_then(|()| remove_if_present(directory.root()));
+        let removed =
+            remove_if_present(&directory.retention_record()).and_then(|()| remove_if_present(directory.root()));
         if let Err(error) = removed {
             tracing::warn!(path = %directory.root().display(), %error, "could not delete the files of a removed instance");
         }
@@ -161,10 +143,7 @@ pub(crate) fn prune(directories: &Directories, deleted: &[ApplicationId], missin
         match RetainedInstance::read(&directory) {
             Ok(record) if !deleted.contains(&record.application) => all.push((directory, record)),
             // The system may be able to read it the next time.
-            Err(error)
-                if error
-                    .raw_os_error()
-                    .is_some_and(|code| code != libc::ENOENT) => {}
+            Err(error) if error.raw_os_error().is_some_and(|code| code != libc::ENOENT) => {}
             Ok(_) | Err(_) => remove(&directory),
         }
     }

@@ -131,11 +131,7 @@ fn only_files_that_the_release_has_changed_count_as_hidden() {
 fn chosen_version_is_used_with_its_log_and_the_other_is_set_aside() {
     let root = tempfile::tempdir().unwrap();
     let writers = ["1", "2"].map(|id| FileWriter {
-        directory: instance(
-            &root.path().join(id),
-            &[],
-            &[("a.db", DATABASE), ("a.db-wal", id)],
-        ),
+        directory: instance(&root.path().join(id), &[], &[("a.db", DATABASE), ("a.db-wal", id)]),
         instance_type: None,
         is_current: id == "2",
     });
@@ -148,8 +144,5 @@ fn chosen_version_is_used_with_its_log_and_the_other_is_set_aside() {
     let [old, new] = writers.map(|writer| written_versions(&writer, &path));
     assert_ne!(old[0].fingerprint, new[0].fingerprint);
     assert_eq!(fs::read(recovery.files().join("a.db-wal")).unwrap(), b"1");
-    assert_eq!(
-        fs::read(recovery.set_aside().join("2/a.db-wal")).unwrap(),
-        b"2"
-    );
+    assert_eq!(fs::read(recovery.set_aside().join("2/a.db-wal")).unwrap(), b"2");
 }

@@ -39,12 +39,8 @@ const DISPOSABLE: [&str; 15] = [
 const DISPOSABLE_FILES: [&str; 6] = ["pyc", "log", "pid", "lock", "tmp", "cache"];
 
 /// Indexes of static files that frameworks write at each start.
-const GENERATED_INDEXES: [&str; 4] = [
-    "staticfiles.json",
-    "webpack-stats.json",
-    "mix-manifest.json",
-    "cache_manifest.json",
-];
+const GENERATED_INDEXES: [&str; 4] =
+    ["staticfiles.json", "webpack-stats.json", "mix-manifest.json", "cache_manifest.json"];
 
 /// Directories that compilers, bundlers and Django's `collectstatic` fill.
 const BUILD_OUTPUT: [&str; 11] = [
@@ -69,8 +65,8 @@ const DOCUMENTS: [&str; 6] = ["pdf", "docx", "xlsx", "odt", "csv", "zip"];
 
 /// Extensions of programs and their sources.
 const CODE: [&str; 20] = [
-    "py", "rb", "php", "js", "cjs", "mjs", "jsx", "ts", "tsx", "go", "rs", "ex", "beam", "jar",
-    "class", "dll", "so", "sh", "pl", "lua",
+    "py", "rb", "php", "js", "cjs", "mjs", "jsx", "ts", "tsx", "go", "rs", "ex", "beam", "jar", "class", "dll", "so",
+    "sh", "pl", "lua",
 ];
 
 /// The levels of a directory that are searched for code. Even Java packages are rarely deeper.
@@ -100,9 +96,7 @@ const SYSTEM_DIRECTORIES: [&str; 19] = [
 ];
 
 /// Directories that are usually meant for data.
-const DATA_DIRECTORIES: [&str; 7] = [
-    "data", "files", "instance", "media", "storage", "upload", "uploads",
-];
+const DATA_DIRECTORIES: [&str; 7] = ["data", "files", "instance", "media", "storage", "upload", "uploads"];
 
 /// The most paths that are reported for an instance, which every report repeats.
 pub(super) const REPORTED_MAX: usize = 5;
@@ -213,8 +207,7 @@ pub(super) fn is_disposable(directory: &WorkDirectory, path: &Path) -> bool {
 /// The files that may be data, among up to `limit` entries.
 fn data_files(directory: &WorkDirectory, limit: usize) -> Vec<(PathBuf, Metadata)> {
     let mut found = list_entries(directory, limit, |path| !is_disposable(directory, path));
-    found
-        .retain(|(path, metadata)| metadata.is_file() && metadata.len() > 0 && !is_generated(path));
+    found.retain(|(path, metadata)| metadata.is_file() && metadata.len() > 0 && !is_generated(path));
     found
 }
 
@@ -228,12 +221,7 @@ pub(super) fn written_since(directory: &WorkDirectory, since: SystemTime) -> Vec
 }
 
 /// True if the content of a file has changed after a time. A `chown` also copies a file of the release to the layer.
-pub(super) fn is_written(
-    directory: &WorkDirectory,
-    path: &Path,
-    metadata: &Metadata,
-    since: SystemTime,
-) -> bool {
+pub(super) fn is_written(directory: &WorkDirectory, path: &Path, metadata: &Metadata, since: SystemTime) -> bool {
     let shipped = directory.tree().join(path).symlink_metadata().ok();
     let shipped = shipped.and_then(|file| Some((file.modified().ok()?, file.len())));
     let modified = metadata.modified();
@@ -242,10 +230,7 @@ pub(super) fn is_written(
 
 /// Removes the entries that are still those of the package from a list, and returns them. A layer has none. A database
 /// has changed if its journal has.
-fn take_unchanged(
-    directory: &WorkDirectory,
-    entries: &mut Vec<(PathBuf, Metadata)>,
-) -> Vec<(PathBuf, Metadata)> {
+fn take_unchanged(directory: &WorkDirectory, entries: &mut Vec<(PathBuf, Metadata)>) -> Vec<(PathBuf, Metadata)> {
     if !directory.code().is_dir() {
         return Vec::new();
     }
@@ -256,11 +241,7 @@ fn take_unchanged(
         .filter(|(_, one)| copied.is_some_and(|copied| (one.ctime(), one.ctime_nsec()) > copied))
         .map(|(path, _)| strip_sidecar_suffix(path))
         .collect();
-    entries
-        .extract_if(.., |(path, _)| {
-            !changed.contains(&strip_sidecar_suffix(path))
-        })
-        .collect()
+    entries.extract_if(.., |(path, _)| !changed.contains(&strip_sidecar_suffix(path))).collect()
 }
 
 /// True if an instance has ever written data outside its kept paths. Blocks.
@@ -333,9 +314,7 @@ pub(super) fn is_one_of(name: Option<&OsStr>, names: &[&str]) -> bool {
 /// The database that a journal belongs to; any other path is returned unchanged.
 pub(super) fn strip_sidecar_suffix(path: &Path) -> PathBuf {
     let text = path.to_str().unwrap_or_default();
-    let database = SIDECAR_SUFFIXES
-        .iter()
-        .find_map(|one| text.strip_suffix(one));
+    let database = SIDECAR_SUFFIXES.iter().find_map(|one| text.strip_suffix(one));
     database.map_or_else(|| path.to_owned(), PathBuf::from)
 }
 
@@ -353,11 +332,7 @@ pub(super) fn is_new(directory: &WorkDirectory, path: &Path) -> bool {
 
 /// The outermost directory of a file that has no code, or else the file itself. `checked` remembers the result for
 /// each directory, separately for its own files and for those further down.
-fn path_to_keep(
-    directory: &WorkDirectory,
-    file: &Path,
-    checked: &mut BTreeMap<(PathBuf, bool), bool>,
-) -> PathBuf {
+fn path_to_keep(directory: &WorkDirectory, file: &Path, checked: &mut BTreeMap<(PathBuf, bool), bool>) -> PathBuf {
     let parents = file.ancestors().skip(1).filter(|path| {
         let is_parent = file.parent() == Some(path);
         *checked.entry((path.into(), is_parent)).or_insert_with(|| {
@@ -387,8 +362,7 @@ fn is_meant_for_data(directory: &WorkDirectory, path: &Path) -> bool {
 /// True for a directory in which the release has at most placeholders, and to which no code was written.
 pub(super) fn has_only_data(directory: &WorkDirectory, path: &Path) -> bool {
     let placeholders = [".gitkeep", ".keep", ".gitignore"];
-    let is_shipped =
-        |file: &Path| !is_one_of(file.file_name(), &placeholders) && !is_new(directory, file);
+    let is_shipped = |file: &Path| !is_one_of(file.file_name(), &placeholders) && !is_new(directory, file);
     path.file_name().is_some()
         && !is_build_output(path)
         && !has_file(&directory.tree_or_code(), path, CODE_DEPTH_MAX, &is_shipped)
@@ -456,13 +430,7 @@ mod tests {
         ] {
             assert!(is_generated(Path::new(file)), "{file}");
         }
-        for file in [
-            "dist/uploads/a.jpg",
-            "dist/a.db-wal",
-            "uploads/a.js",
-            "db.json",
-            "public/assets/avatars/1.jpg",
-        ] {
+        for file in ["dist/uploads/a.jpg", "dist/a.db-wal", "uploads/a.js", "db.json", "public/assets/avatars/1.jpg"] {
             assert!(!is_generated(Path::new(file)), "{file}");
         }
     }

@@ -29,9 +29,7 @@ mod tests {
 
     #[test]
     fn first_restart_is_immediate_and_then_the_delay_doubles() {
-        let waits: Vec<u64> = (0..12)
-            .map(|restarts| delay_before_restart(restarts, true).0 / 1000)
-            .collect();
+        let waits: Vec<u64> = (0..12).map(|restarts| delay_before_restart(restarts, true).0 / 1000).collect();
 
         assert_eq!(waits, [0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
     }

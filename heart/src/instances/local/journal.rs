@@ -72,13 +72,7 @@ struct Change {
 impl Journal {
     /// Opens or creates the journal, and reads all entries.
     pub(crate) fn open(path: &Path) -> Result<(Self, BTreeMap<InstanceId, Entry>), Error> {
-        let (
-            database,
-            JournalContent {
-                entries,
-                unreadable,
-            },
-        ) = load(path)?;
+        let (database, JournalContent { entries, unreadable }) = load(path)?;
         let (changes, receiver) = sync_channel(QUEUE_LENGTH);
         let writer = Writer {
             path: path.to_owned(),
@@ -90,11 +84,7 @@ impl Journal {
             .name("heart-journal".to_owned())
             .spawn(move || writer.run(&receiver))
             .map_err(Error::Thread)?;
-        let journal = Self {
-            changes: Some(changes),
-            latest: entries.clone(),
-            thread: Some(thread),
-        };
+        let journal = Self { changes: Some(changes), latest: entries.clone(), thread: Some(thread) };
         Ok((journal, entries))
     }
 
@@ -110,11 +100,7 @@ impl Journal {
             Some(entry) => self.latest.insert(instance, entry.clone()),
             None => self.latest.remove(&instance),
         };
-        let change = Change {
-            instance,
-            entry: entry.cloned(),
-            written,
-        };
+        let change = Change { instance, entry: entry.cloned(), written };
         if let Some(changes) = &self.changes {
             // This fails only if the thread has panicked. The receiver then returns an error.
             drop(changes.send(change));
@@ -147,24 +133,16 @@ struct JournalContent {
 
 /// Opens or creates the database.
 fn open(path: &Path) -> Result<Database, redb::Error> {
-    let database = Database::builder()
-        .set_cache_size(CACHE_BYTES)
-        .create(path)?;
+    let database = Database::builder().set_cache_size(CACHE_BYTES).create(path)?;
     Ok(database)
 }
 
 /// Reads everything. An invalid entry is treated as missing: its instance is removed like any other that is not in the
 /// journal, and laid out again if it is still assigned.
 fn load(path: &Path) -> Result<(Database, JournalContent), Error> {
-    let open_error = |source: redb::Error| Error::Open {
-        path: path.to_owned(),
-        source: Box::new(source),
-    };
+    let open_error = |source: redb::Error| Error::Open { path: path.to_owned(), source: Box::new(source) };
     let database = open(path).map_err(open_error)?;
-    let mut stored = JournalContent {
-        entries: BTreeMap::new(),
-        unreadable: Vec::new(),
-    };
+    let mut stored = JournalContent { entries: BTreeMap::new(), unreadable: Vec::new() };
     for (instance, bytes) in read_all(&database).map_err(open_error)? {
         match serde_json::from_slice(&bytes) {
             Ok(entry) => {
@@ -207,11 +185,7 @@ impl Writer {
     /// Writes changes until the journal is dropped, then once more what is left.
     fn run(mut self, changes: &Receiver<Change>) {
         loop {
-            let wait = if self.pending.is_empty() {
-                Duration::MAX
-            } else {
-                RETRY_AFTER
-            };
+            let wait = if self.pending.is_empty() { Duration::MAX } else { RETRY_AFTER };
             let is_closed = match changes.recv_timeout(wait) {
                 Ok(change) => {
                     for change in std::iter::once(change).chain(changes.try_iter()) {
@@ -242,10 +216,7 @@ impl Writer {
                 }
             }
             Err(error) => {
-                tracing::error!(
-                    error = &error as &dyn std::error::Error,
-                    "could not write the journal: retrying"
-                );
+                tracing::error!(error = &error as &dyn std::error::Error, "could not write the journal: retrying");
                 // After a disk error, the database returns only that error until it is reopened.
                 self.database = None;
                 // The disk may be full for days, so drop callers that have stopped waiting.
@@ -267,10 +238,7 @@ fn encode(entry: &Entry) -> Vec<u8> {
     serde_json::to_vec(entry).expect("an entry is plain data with text keys")
 }
 
-fn write(
-    database: &Database,
-    changes: &BTreeMap<InstanceId, Option<Entry>>,
-) -> Result<(), redb::Error> {
+fn write(database: &Database, changes: &BTreeMap<InstanceId, Option<Entry>>) -> Result<(), redb::Error> {
     let transaction = database.begin_write()?;
     {
         let mut table = transaction.open_table(INSTANCES)?;

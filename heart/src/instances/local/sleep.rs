@@ -35,22 +35,15 @@ impl Local {
         let Some(local) = self.instances.get_mut(&assigned.id) else {
             return;
         };
-        let sleep = assigned
-            .sleep
-            .filter(|_| assigned.goal == InstanceGoal::Running && may_start);
+        let sleep = assigned.sleep.filter(|_| assigned.goal == InstanceGoal::Running && may_start);
         local.awake.until = None;
         match (sleep, &local.condition) {
             (Some(sleep), Condition::Running { since, .. }) => {
-                let last = local
-                    .awake
-                    .last_request
-                    .map_or(*since, |last_request| last_request.max(*since));
+                let last = local.awake.last_request.map_or(*since, |last_request| last_request.max(*since));
                 let until = last.after(sleep).after(renewal(sleep));
                 local.entry.is_asleep = until <= now;
-                local.awake = WakeState {
-                    last_request: local.awake.last_request.filter(|_| until > now),
-                    until: Some(until),
-                };
+                local.awake =
+                    WakeState { last_request: local.awake.last_request.filter(|_| until > now), until: Some(until) };
             }
             (Some(_), _) => local.entry.is_asleep &= local.failure().is_none(),
             (None, _) => local.entry.is_asleep = false,
@@ -61,9 +54,7 @@ impl Local {
     pub fn is_awake(&self, instance: InstanceId) -> Option<bool> {
         match self.instances.get(&instance) {
             Some(local) if local.entry.is_asleep => None,
-            local => Some(
-                local.is_some_and(|local| matches!(local.condition, Condition::Running { .. })),
-            ),
+            local => Some(local.is_some_and(|local| matches!(local.condition, Condition::Running { .. }))),
         }
     }
 }

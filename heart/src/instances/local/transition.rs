@@ -135,10 +135,8 @@ impl Local {
     /// this changes nothing.
     pub fn add_assigned(&mut self, assignment: &Assignment, boot_id: &str) {
         for assigned in &assignment.instances {
-            let local = self
-                .instances
-                .entry(assigned.id)
-                .or_insert_with(|| LocalInstance::idle(Entry::new(assigned, boot_id)));
+            let local =
+                self.instances.entry(assigned.id).or_insert_with(|| LocalInstance::idle(Entry::new(assigned, boot_id)));
             local.entry.application = assigned.subject.application_id;
             if assigned.goal == InstanceGoal::Registered && local.is_at_rest() {
                 local.clear_failures();
@@ -165,37 +163,24 @@ impl Local {
             Event::Launched { instance, outcome } => {
                 self.update(instance, |local| local.on_launched(outcome, now));
             }
-            Event::Passed {
-                instance,
-                run,
-                unready,
-            } => self.update_run(instance, run, |local| local.on_passed(unready, now)),
-            Event::HealthChanged {
-                instance,
-                run,
-                unready,
-            } => self.update_run(instance, run, |local| local.entry.unready = unready),
-            Event::CheckFailed {
-                instance,
-                run,
-                failure,
-            } => self.update_run(instance, run, |local| local.check_failed(failure)),
+            Event::Passed { instance, run, unready } => {
+                self.update_run(instance, run, |local| local.on_passed(unready, now))
+            }
+            Event::HealthChanged { instance, run, unready } => {
+                self.update_run(instance, run, |local| local.entry.unready = unready)
+            }
+            Event::CheckFailed { instance, run, failure } => {
+                self.update_run(instance, run, |local| local.check_failed(failure))
+            }
             Event::Outgrown { instance, failure } => self.update(instance, |local| {
                 local.is_over_quota = true;
                 local.check_failed(failure);
             }),
-            Event::DiskShort {
-                instance,
-                pid,
-                failure,
-            } => self.update(instance, |local| local.on_disk_short(pid, failure)),
+            Event::DiskShort { instance, pid, failure } => {
+                self.update(instance, |local| local.on_disk_short(pid, failure))
+            }
             Event::Cleared { instance } => self.update(instance, |local| local.work = None),
-            Event::Ended {
-                instance,
-                run,
-                failure,
-                was_cut_off,
-            } => {
+            Event::Ended { instance, run, failure, was_cut_off } => {
                 if was_cut_off {
                     self.update_run(instance, run, LocalInstance::cut_off);
                 }
@@ -244,11 +229,7 @@ impl Local {
             match self.ports.take_checked(port_check) {
                 Ok(port) => local.entry.port = Some(port),
                 Err(no_port) => {
-                    local.fail(
-                        failure(FailureCode::NoPort, no_port.to_string()),
-                        false,
-                        now,
-                    );
+                    local.fail(failure(FailureCode::NoPort, no_port.to_string()), false, now);
                     return Err(no_port);
                 }
             }
@@ -266,24 +247,12 @@ impl Local {
             local.condition = match condition {
                 Condition::Idle => Condition::Idle,
                 Condition::Starting(process) | Condition::Running { process, .. } => {
-                    Condition::Stopping {
-                        process,
-                        kill_at,
-                        reason: StopReason::NotWanted,
-                    }
+                    Condition::Stopping { process, kill_at, reason: StopReason::NotWanted }
                 }
-                Condition::Failing { process, failure } => Condition::Stopping {
-                    process,
-                    kill_at,
-                    reason: StopReason::Failed(failure),
-                },
-                Condition::Stopping {
-                    process, reason, ..
-                } => Condition::Stopping {
-                    process,
-                    kill_at,
-                    reason,
-                },
+                Condition::Failing { process, failure } => {
+                    Condition::Stopping { process, kill_at, reason: StopReason::Failed(failure) }
+                }
+                Condition::Stopping { process, reason, .. } => Condition::Stopping { process, kill_at, reason },
             };
         });
     }
@@ -310,15 +279,8 @@ impl Local {
 
     /// Records that a build has started.
     pub fn begin_build(&mut self, job: JobId, is_release: bool) {
-        self.builds.insert(
-            job,
-            LocalBuild {
-                is_release,
-                state: BuildState::Running,
-                is_aborted: false,
-                tools: Vec::new(),
-            },
-        );
+        self.builds
+            .insert(job, LocalBuild { is_release, state: BuildState::Running, is_aborted: false, tools: Vec::new() });
     }
 
     /// Records that a build has been canceled.
@@ -349,12 +311,7 @@ impl Local {
         }
     }
 
-    fn update_run(
-        &mut self,
-        instance: InstanceId,
-        run: u64,
-        change: impl FnOnce(&mut LocalInstance),
-    ) {
+    fn update_run(&mut self, instance: InstanceId, run: u64, change: impl FnOnce(&mut LocalInstance)) {
         self.update(instance, |local| {
             if local.entry.runs == run {
                 change(local);
@@ -445,10 +402,7 @@ impl LocalInstance {
     fn is_stable(&self, now: Moment) -> bool {
         match &self.condition {
             Condition::Running { since, .. } => now.since(*since) >= STABLE_AFTER,
-            Condition::Idle
-            | Condition::Starting(_)
-            | Condition::Failing { .. }
-            | Condition::Stopping { .. } => false,
+            Condition::Idle | Condition::Starting(_) | Condition::Failing { .. } | Condition::Stopping { .. } => false,
         }
     }
 
@@ -483,10 +437,7 @@ impl LocalInstance {
         if let Condition::Starting(process) = &self.condition {
             self.entry.has_served = true;
             self.entry.unready = unready;
-            self.condition = Condition::Running {
-                process: process.clone(),
-                since: now,
-            };
+            self.condition = Condition::Running { process: process.clone(), since: now };
             self.entry.last_failure = self.entry.failure.take();
             self.ports_lost = 0;
         }
@@ -495,10 +446,7 @@ impl LocalInstance {
     /// Marks the process as failing, so that [`plan`](crate::instances::plan::plan) stops it.
     fn check_failed(&mut self, failure: Failure) {
         if let Condition::Starting(process) | Condition::Running { process, .. } = &self.condition {
-            self.condition = Condition::Failing {
-                process: process.clone(),
-                failure,
-            };
+            self.condition = Condition::Failing { process: process.clone(), failure };
         }
     }
 
@@ -514,11 +462,8 @@ impl LocalInstance {
     /// Records that the shim stopped the process. This is not a failure, just as if the heart had stopped it.
     fn cut_off(&mut self) {
         if let Condition::Starting(process) | Condition::Running { process, .. } = &self.condition {
-            self.condition = Condition::Stopping {
-                process: process.clone(),
-                kill_at: Moment(0),
-                reason: StopReason::NotWanted,
-            };
+            self.condition =
+                Condition::Stopping { process: process.clone(), kill_at: Moment(0), reason: StopReason::NotWanted };
         }
     }
 
@@ -539,19 +484,14 @@ impl LocalInstance {
         }
         self.reset_if_over_quota();
         let failure = match std::mem::replace(&mut self.condition, Condition::Idle) {
-            Condition::Stopping {
-                reason: StopReason::NotWanted,
-                ..
-            } => {
+            Condition::Stopping { reason: StopReason::NotWanted, .. } => {
                 self.clear_failures();
                 self.entry.needs_startup = !self.entry.is_asleep || !self.entry.is_laid_out;
                 return None;
             }
-            Condition::Stopping {
-                reason: StopReason::Failed(failure),
-                ..
+            Condition::Stopping { reason: StopReason::Failed(failure), .. } | Condition::Failing { failure, .. } => {
+                failure
             }
-            | Condition::Failing { failure, .. } => failure,
             Condition::Idle | Condition::Starting(_) | Condition::Running { .. } => {
                 let Some(ended) = ended else {
                     // Without a failure, the next start is not a restart.

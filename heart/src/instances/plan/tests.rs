@@ -16,20 +16,10 @@ use crate::tests::samples;
 const NOW: Moment = Moment(10_000);
 const ONE: InstanceId = InstanceId(1);
 
-const ALL_FREE: PortCheck = PortCheck {
-    is_free: |_| true,
-    has_no_listener: |_| true,
-};
+const ALL_FREE: PortCheck = PortCheck { is_free: |_| true, has_no_listener: |_| true };
 
-fn check(
-    assigned: Option<AssignedInstance>,
-    local_instance: LocalInstance,
-    expected: &[HeartAction],
-) {
-    let local = Local {
-        instances: BTreeMap::from([(ONE, local_instance)]),
-        ..Local::default()
-    };
+fn check(assigned: Option<AssignedInstance>, local_instance: LocalInstance, expected: &[HeartAction]) {
+    let local = Local { instances: BTreeMap::from([(ONE, local_instance)]), ..Local::default() };
     let assignment = samples::assignment(assigned.into_iter().collect());
     assert_eq!(plan(&assignment, &local, NOW), expected);
 }
@@ -41,18 +31,11 @@ fn in_condition(condition: Condition) -> LocalInstance {
 }
 
 fn running() -> Condition {
-    Condition::Running {
-        process: samples::process(7),
-        since: Moment(0),
-    }
+    Condition::Running { process: samples::process(7), since: Moment(0) }
 }
 
 fn stopping(kill_at: Moment) -> Condition {
-    Condition::Stopping {
-        process: samples::process(7),
-        kill_at,
-        reason: StopReason::NotWanted,
-    }
+    Condition::Stopping { process: samples::process(7), kill_at, reason: StopReason::NotWanted }
 }
 
 fn failed() -> Failure {
@@ -60,43 +43,24 @@ fn failed() -> Failure {
 }
 
 fn registered() -> AssignedInstance {
-    AssignedInstance {
-        goal: InstanceGoal::Registered,
-        ..samples::instance(1)
-    }
+    AssignedInstance { goal: InstanceGoal::Registered, ..samples::instance(1) }
 }
 
 #[test]
 fn a_new_instance_is_laid_out_then_launched() {
     let assigned = samples::instance(1);
 
-    check(
-        Some(assigned.clone()),
-        samples::local_instance(&assigned),
-        &[HeartAction::LayOut(ONE)],
-    );
-    check(
-        Some(assigned.clone()),
-        samples::laid_out(&assigned),
-        &[HeartAction::Launch(ONE)],
-    );
+    check(Some(assigned.clone()), samples::local_instance(&assigned), &[HeartAction::LayOut(ONE)]);
+    check(Some(assigned.clone()), samples::laid_out(&assigned), &[HeartAction::Launch(ONE)]);
 }
 
 #[test]
 fn registered_instance_is_laid_out_but_not_launched() {
     let assigned = registered();
 
-    check(
-        Some(assigned.clone()),
-        samples::local_instance(&assigned),
-        &[HeartAction::LayOut(ONE)],
-    );
+    check(Some(assigned.clone()), samples::local_instance(&assigned), &[HeartAction::LayOut(ONE)]);
     check(Some(assigned.clone()), samples::laid_out(&assigned), &[]);
-    check(
-        Some(assigned),
-        in_condition(running()),
-        &[HeartAction::Stop(ONE)],
-    );
+    check(Some(assigned), in_condition(running()), &[HeartAction::Stop(ONE)]);
 }
 
 #[test]
@@ -111,11 +75,7 @@ fn an_unassigned_instance_is_stopped_then_removed() {
     check(None, in_condition(running()), &[HeartAction::Stop(ONE)]);
     check(None, in_condition(stopping(Moment(10_001))), &[]);
     check(None, in_condition(stopping(NOW)), &[HeartAction::Kill(ONE)]);
-    check(
-        None,
-        in_condition(Condition::Idle),
-        &[HeartAction::Remove(ONE)],
-    );
+    check(None, in_condition(Condition::Idle), &[HeartAction::Remove(ONE)]);
 }
 
 #[test]
@@ -137,31 +97,16 @@ fn failed_instance_waits_for_its_retry_time() {
     check(Some(samples::instance(1)), local_instance.clone(), &[]);
 
     local_instance.retry_at = Some(NOW);
-    check(
-        Some(samples::instance(1)),
-        local_instance.clone(),
-        &[HeartAction::Launch(ONE)],
-    );
+    check(Some(samples::instance(1)), local_instance.clone(), &[HeartAction::Launch(ONE)]);
 
     local_instance.entry.is_laid_out = false;
-    check(
-        Some(samples::instance(1)),
-        local_instance,
-        &[HeartAction::LayOut(ONE)],
-    );
+    check(Some(samples::instance(1)), local_instance, &[HeartAction::LayOut(ONE)]);
 }
 
 #[test]
 fn a_process_that_failed_its_check_is_stopped() {
-    let failing = Condition::Failing {
-        process: samples::process(7),
-        failure: failed(),
-    };
-    check(
-        Some(samples::instance(1)),
-        in_condition(failing.clone()),
-        &[HeartAction::Stop(ONE)],
-    );
+    let failing = Condition::Failing { process: samples::process(7), failure: failed() };
+    check(Some(samples::instance(1)), in_condition(failing.clone()), &[HeartAction::Stop(ONE)]);
     check(None, in_condition(failing), &[HeartAction::Stop(ONE)]);
 }
 
@@ -189,16 +134,8 @@ fn instance_is_replaced_when_its_code_changes() {
     let mut assigned = samples::instance(1);
     assigned.package = samples::package("other");
 
-    check(
-        Some(assigned.clone()),
-        in_condition(running()),
-        &[HeartAction::Stop(ONE)],
-    );
-    check(
-        Some(assigned),
-        in_condition(Condition::Idle),
-        &[HeartAction::Remove(ONE)],
-    );
+    check(Some(assigned.clone()), in_condition(running()), &[HeartAction::Stop(ONE)]);
+    check(Some(assigned), in_condition(Condition::Idle), &[HeartAction::Remove(ONE)]);
 }
 
 #[test]
@@ -206,27 +143,16 @@ fn exclusive_instances_obey_the_fence() {
     let mut exclusive = samples::instance(1);
     exclusive.exclusive = true;
     let check = |fence, local_instance: LocalInstance, expected: &[HeartAction]| {
-        let mut local = Local {
-            instances: BTreeMap::from([(ONE, local_instance)]),
-            ..Local::default()
-        };
+        let mut local = Local { instances: BTreeMap::from([(ONE, local_instance)]), ..Local::default() };
         local.fence = fence;
         let assignment = samples::assignment(vec![exclusive.clone()]);
         assert_eq!(plan(&assignment, &local, NOW), expected);
     };
 
-    check(
-        Fence::Open,
-        in_condition(Condition::Idle),
-        &[HeartAction::Launch(ONE)],
-    );
+    check(Fence::Open, in_condition(Condition::Idle), &[HeartAction::Launch(ONE)]);
     check(Fence::Unconfirmed, in_condition(Condition::Idle), &[]);
     check(Fence::Unconfirmed, in_condition(running()), &[]);
-    check(
-        Fence::Closed,
-        in_condition(running()),
-        &[HeartAction::Stop(ONE)],
-    );
+    check(Fence::Closed, in_condition(running()), &[HeartAction::Stop(ONE)]);
     check(Fence::Closed, in_condition(Condition::Idle), &[]);
 }
 
@@ -235,10 +161,8 @@ fn manifest_grace_period_applies_unless_the_node_is_fenced() {
     let mut exclusive = samples::instance(1);
     exclusive.exclusive = true;
     exclusive.stop.grace = Span::seconds(30);
-    let mut local = Local {
-        instances: BTreeMap::from([(ONE, samples::local_instance(&exclusive))]),
-        ..Local::default()
-    };
+    let mut local =
+        Local { instances: BTreeMap::from([(ONE, samples::local_instance(&exclusive))]), ..Local::default() };
     let assignment = samples::assignment(vec![exclusive]);
 
     assert_eq!(kill_at(&assignment, &local, ONE, NOW), Moment(55_000));
@@ -254,29 +178,18 @@ fn builds_start_once_and_are_later_cancelled_or_forgotten() {
     let mut local = Local::default();
     assert_eq!(plan(&assignment, &local, NOW), [HeartAction::Build(job)]);
 
-    let mut build = LocalBuild {
-        is_release: false,
-        state: BuildState::Running,
-        is_aborted: false,
-        tools: Vec::new(),
-    };
+    let mut build = LocalBuild { is_release: false, state: BuildState::Running, is_aborted: false, tools: Vec::new() };
     local.builds.insert(job, build.clone());
     assert_eq!(plan(&assignment, &local, NOW), []);
 
     assignment.builds.clear();
-    assert_eq!(
-        plan(&assignment, &local, NOW),
-        [HeartAction::AbortBuild(job)]
-    );
+    assert_eq!(plan(&assignment, &local, NOW), [HeartAction::AbortBuild(job)]);
     build.is_aborted = true;
     local.builds.insert(job, build.clone());
     assert_eq!(plan(&assignment, &local, NOW), []);
     build.state = BuildState::Failed { failure: failed() };
     local.builds.insert(job, build);
-    assert_eq!(
-        plan(&assignment, &local, NOW),
-        [HeartAction::ForgetBuild(job)]
-    );
+    assert_eq!(plan(&assignment, &local, NOW), [HeartAction::ForgetBuild(job)]);
 }
 
 /// A node whose tasks succeed or fail as the test decides.
@@ -291,10 +204,7 @@ impl Model {
     fn new() -> Self {
         Self {
             assignment: samples::assignment(Vec::new()),
-            local: Local {
-                ports: Ports::new(&(100..=120), &[]),
-                ..Local::default()
-            },
+            local: Local { ports: Ports::new(&(100..=120), &[]), ..Local::default() },
             now: Moment(0),
             next_pid: 10,
         }
@@ -312,9 +222,7 @@ impl Model {
                 }
                 HeartAction::Launch(id) => {
                     let assigned = self.assignment.instances.iter().find(|one| one.id == id);
-                    let started = self
-                        .local
-                        .begin_launch(assigned.unwrap(), ALL_FREE, self.now);
+                    let started = self.local.begin_launch(assigned.unwrap(), ALL_FREE, self.now);
                     assert!(started.is_ok());
                     id
                 }
@@ -332,9 +240,7 @@ impl Model {
                     id
                 }
                 HeartAction::ClearTemporary(_) => unreachable!("the model has no disk"),
-                HeartAction::Build(_)
-                | HeartAction::AbortBuild(_)
-                | HeartAction::ForgetBuild(_) => {
+                HeartAction::Build(_) | HeartAction::AbortBuild(_) | HeartAction::ForgetBuild(_) => {
                     unreachable!("the model has no builds")
                 }
             };
@@ -354,42 +260,22 @@ impl Model {
         let process = samples::process(self.next_pid);
         let event = match (local_instance.work, &local_instance.condition) {
             (Some(Work::LayingOut), _) => Event::LaidOut { instance, outcome },
-            (Some(Work::Launching), _) => Event::Launched {
-                instance,
-                outcome: outcome.map(|()| process),
-            },
+            (Some(Work::Launching), _) => Event::Launched { instance, outcome: outcome.map(|()| process) },
             (Some(Work::GivingUp), _) if local_instance.entry.is_laid_out => Event::Launched {
                 instance,
-                outcome: outcome
-                    .map(|()| process)
-                    .map_err(|_| failure(FailureCode::Aborted, "given up")),
+                outcome: outcome.map(|()| process).map_err(|_| failure(FailureCode::Aborted, "given up")),
             },
-            (Some(Work::GivingUp), _) => Event::LaidOut {
-                instance,
-                outcome: outcome.map_err(|_| failure(FailureCode::Aborted, "given up")),
-            },
-            (Some(Work::Removing), _) => Event::Removed {
-                instance,
-                is_gone: succeeds,
-            },
+            (Some(Work::GivingUp), _) => {
+                Event::LaidOut { instance, outcome: outcome.map_err(|_| failure(FailureCode::Aborted, "given up")) }
+            }
+            (Some(Work::Removing), _) => Event::Removed { instance, is_gone: succeeds },
             (Some(Work::Clearing), _) => Event::Cleared { instance },
             (None, Condition::Idle) => return,
-            (None, Condition::Starting(_)) if succeeds => Event::Passed {
-                instance,
-                run,
-                unready: None,
-            },
-            (None, Condition::Starting(_)) => Event::CheckFailed {
-                instance,
-                run,
-                failure: failure(FailureCode::PortTaken, "taken"),
-            },
-            (None, _) => Event::Ended {
-                was_cut_off: false,
-                instance,
-                run,
-                failure: Some(failed()),
-            },
+            (None, Condition::Starting(_)) if succeeds => Event::Passed { instance, run, unready: None },
+            (None, Condition::Starting(_)) => {
+                Event::CheckFailed { instance, run, failure: failure(FailureCode::PortTaken, "taken") }
+            }
+            (None, _) => Event::Ended { was_cut_off: false, instance, run, failure: Some(failed()) },
         };
         self.local.apply(event, self.now);
     }
@@ -399,10 +285,7 @@ impl Model {
             self.act();
             let ids: Vec<InstanceId> = self.local.instances.keys().copied().collect();
             for id in ids {
-                let is_up = matches!(
-                    self.local.instances[&id].condition,
-                    Condition::Running { .. }
-                );
+                let is_up = matches!(self.local.instances[&id].condition, Condition::Running { .. });
                 if !is_up {
                     self.advance(id, true);
                 }
@@ -438,11 +321,7 @@ fn apply_step(model: &mut Model, step: &Step) {
             model.assignment.instances = instances
                 .iter()
                 .map(|(id, is_running)| AssignedInstance {
-                    goal: if *is_running {
-                        InstanceGoal::Running
-                    } else {
-                        InstanceGoal::Registered
-                    },
+                    goal: if *is_running { InstanceGoal::Running } else { InstanceGoal::Registered },
                     exclusive: id % 2 == 0,
                     ..samples::instance(*id)
                 })
@@ -451,8 +330,7 @@ fn apply_step(model: &mut Model, step: &Step) {
         Step::Happen(id, succeeds) => model.advance(InstanceId(*id), *succeeds),
         Step::Wait(span) => model.now = model.now.after(Span(*span)),
         Step::Fence(choice) => {
-            model.local.fence =
-                [Fence::Open, Fence::Unconfirmed, Fence::Closed][usize::from(*choice)];
+            model.local.fence = [Fence::Open, Fence::Unconfirmed, Fence::Closed][usize::from(*choice)];
         }
     }
     model.local.reset_restarts(model.now);

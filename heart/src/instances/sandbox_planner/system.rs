@@ -78,9 +78,7 @@ pub(super) fn read_only_mount(path: PathBuf) -> Mount {
 }
 
 fn is_system(path: &Path) -> bool {
-    path.starts_with(OPT_DIR)
-        || path.starts_with(SETTINGS)
-        || SYSTEM.iter().any(|system| path.starts_with(system))
+    path.starts_with(OPT_DIR) || path.starts_with(SETTINGS) || SYSTEM.iter().any(|system| path.starts_with(system))
 }
 
 /// The directory of the resolver's file, because the file is replaced when the machine changes networks. But never all
@@ -117,10 +115,7 @@ mod tests {
     fn only_the_toolchain_is_exposed_from_a_home_directory() {
         let homes = [PathBuf::from("/root")];
         for (program, expected) in [
-            (
-                "/root/.pyenv/versions/3.11.7/bin/python3.11",
-                "/root/.pyenv/versions/3.11.7",
-            ),
+            ("/root/.pyenv/versions/3.11.7/bin/python3.11", "/root/.pyenv/versions/3.11.7"),
             ("/root/bin/tool", "/root/bin/tool"),
             ("/home/ada/bin/tool", "/home/ada/bin/tool"),
             ("/home/ada/.local/bin/uv", "/home/ada/.local/bin/uv"),

@@ -47,37 +47,20 @@ fn instance_stays_registered_while_startup_commands_run() {
 #[test]
 fn a_process_starts_runs_and_stops() {
     let process = samples::process(7);
-    check(
-        &in_condition(Condition::Starting(process.clone())),
-        RUNNING,
-        InstanceState::Starting,
-    );
-    let running = Condition::Running {
-        process: process.clone(),
-        since: Moment(0),
-    };
+    check(&in_condition(Condition::Starting(process.clone())), RUNNING, InstanceState::Starting);
+    let running = Condition::Running { process: process.clone(), since: Moment(0) };
     check(&in_condition(running), RUNNING, InstanceState::Running);
-    let stopping = Condition::Stopping {
-        process,
-        kill_at: Moment(1),
-        reason: StopReason::NotWanted,
-    };
+    let stopping = Condition::Stopping { process, kill_at: Moment(1), reason: StopReason::NotWanted };
     check(&in_condition(stopping), REGISTERED, InstanceState::Stopping);
-    check(
-        &in_condition(Condition::Idle),
-        REGISTERED,
-        InstanceState::Stopped,
-    );
+    check(&in_condition(Condition::Idle), REGISTERED, InstanceState::Stopped);
     check(&in_condition(Condition::Idle), None, InstanceState::Stopped);
 }
 
 #[test]
 fn failed_start_is_reported_before_its_process_exits() {
     let process = samples::process(7);
-    let failing = in_condition(Condition::Failing {
-        process: process.clone(),
-        failure: failed(FailureCode::NotListening),
-    });
+    let failing =
+        in_condition(Condition::Failing { process: process.clone(), failure: failed(FailureCode::NotListening) });
     check(&failing, RUNNING, InstanceState::Failed);
     let stopping = in_condition(Condition::Stopping {
         process,
@@ -93,10 +76,8 @@ fn failed_start_is_reported_before_its_process_exits() {
 
 #[test]
 fn port_conflict_is_reported_only_after_the_last_try() {
-    let mut instance = in_condition(Condition::Failing {
-        process: samples::process(7),
-        failure: failed(FailureCode::PortTaken),
-    });
+    let mut instance =
+        in_condition(Condition::Failing { process: samples::process(7), failure: failed(FailureCode::PortTaken) });
     check(&instance, RUNNING, InstanceState::Starting);
 
     instance.ports_lost = 2;
@@ -119,28 +100,14 @@ fn failure_is_reported_while_waiting_to_retry() {
 #[test]
 fn snapshot_lists_everything_on_the_node() {
     let local = Local {
-        instances: [1, 2]
-            .map(|id| {
-                (
-                    InstanceId(id),
-                    samples::local_instance(&samples::instance(id)),
-                )
-            })
-            .into(),
+        instances: [1, 2].map(|id| (InstanceId(id), samples::local_instance(&samples::instance(id)))).into(),
         ..Local::default()
     };
     let assignment = samples::assignment(vec![samples::instance(1)]);
 
     let snapshot = Snapshot::of(Some(&assignment), &local);
 
-    let states: Vec<_> = snapshot
-        .instances
-        .iter()
-        .map(|report| (report.id.0, report.state))
-        .collect();
-    assert_eq!(
-        states,
-        [(1, InstanceState::Allocated), (2, InstanceState::Stopped)]
-    );
+    let states: Vec<_> = snapshot.instances.iter().map(|report| (report.id.0, report.state)).collect();
+    assert_eq!(states, [(1, InstanceState::Allocated), (2, InstanceState::Stopped)]);
     assert_eq!(snapshot.assignment, Generation(1));
 }

@@ -54,11 +54,10 @@ fn is_foreign(address: IpAddr) -> bool {
     }
     // If the table is unreadable, trust the successful bind.
     match address.to_canonical() {
-        IpAddr::V4(address) => {
-            fs::read_to_string("/proc/net/fib_trie").is_ok_and(|routes| !has_ipv4(&routes, address))
+        IpAddr::V4(address) => fs::read_to_string("/proc/net/fib_trie").is_ok_and(|routes| !has_ipv4(&routes, address)),
+        IpAddr::V6(address) => {
+            fs::read_to_string("/proc/net/if_inet6").is_ok_and(|addresses| !has_ipv6(&addresses, address))
         }
-        IpAddr::V6(address) => fs::read_to_string("/proc/net/if_inet6")
-            .is_ok_and(|addresses| !has_ipv6(&addresses, address)),
     }
 }
 
@@ -88,16 +87,9 @@ mod tests {
             Some(text) => (text, true),
             None => (bound, false),
         };
-        let socket = Socket {
-            inode: 1,
-            address: text.parse().unwrap(),
-            is_v6_only,
-        };
+        let socket = Socket { inode: 1, address: text.parse().unwrap(), is_v6_only };
         let accepts = socket.accepts(target.parse().unwrap(), is_local);
-        assert_eq!(
-            accepts, expected,
-            "{bound} from {target}, local: {is_local}"
-        );
+        assert_eq!(accepts, expected, "{bound} from {target}, local: {is_local}");
     }
 
     #[test]
@@ -156,12 +148,9 @@ mod tests {
      |-- 10.0.0.255
         /32 link BROADCAST
 ";
-        for (address, expected) in [
-            ("10.0.0.2", true),
-            ("10.0.0.0", false),
-            ("10.0.0.20", false),
-            ("10.0.0.255", false),
-        ] {
+        for (address, expected) in
+            [("10.0.0.2", true), ("10.0.0.0", false), ("10.0.0.20", false), ("10.0.0.255", false)]
+        {
             assert_eq!(has_ipv4(routes, address.parse().unwrap()), expected);
         }
         let addresses = "fd000000000000000000000000000002 04 40 00 82     eth0\n";

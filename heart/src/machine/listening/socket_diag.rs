@@ -8,9 +8,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
 
-use rustix::net::{
-    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
-};
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with};
 
 use super::socket::Socket;
 
@@ -79,12 +77,8 @@ fn port_of(payload: &[u8]) -> Option<u16> {
 
 /// The result of `read` for the kernel's description of each socket.
 fn list<T>(port: u16, read: Reader<T>) -> io::Result<Vec<T>> {
-    let socket = socket_with(
-        AddressFamily::NETLINK,
-        SocketType::DGRAM,
-        SocketFlags::CLOEXEC,
-        Some(netlink::SOCK_DIAG),
-    )?;
+    let socket =
+        socket_with(AddressFamily::NETLINK, SocketType::DGRAM, SocketFlags::CLOEXEC, Some(netlink::SOCK_DIAG))?;
     let mut found = Vec::new();
     for family in [AddressFamily::INET, AddressFamily::INET6] {
         send(&socket, &request(family, port), SendFlags::empty())?;
@@ -125,9 +119,8 @@ fn read_answer<T>(mut bytes: &[u8], read: Reader<T>, found: &mut Vec<T>) -> io::
         let length = u32::from_ne_bytes([header[0], header[1], header[2], header[3]]);
         let kind = u16::from_ne_bytes([header[4], header[5]]);
         let length = usize::try_from(length).map_err(io::Error::other)?;
-        let payload = bytes
-            .get(HEADER_BYTES..length)
-            .ok_or_else(|| io::Error::other("the kernel's response is truncated"))?;
+        let payload =
+            bytes.get(HEADER_BYTES..length).ok_or_else(|| io::Error::other("the kernel's response is truncated"))?;
         match kind {
             DONE => return Ok(true),
             ERROR => return Err(refusal(payload)),
@@ -161,9 +154,7 @@ fn is_v6_only(mut attributes: &[u8]) -> bool {
         let length = usize::from(u16::from_ne_bytes([*low, *high]));
         let kind = u16::from_ne_bytes([*kind_low, *kind_high]);
         if kind == V6_ONLY {
-            return attributes
-                .get(ATTRIBUTE_HEADER_BYTES)
-                .is_some_and(|flag| *flag != 0);
+            return attributes.get(ATTRIBUTE_HEADER_BYTES).is_some_and(|flag| *flag != 0);
         }
         // Skip at least the header, so that this loop ends.
         let next = length.max(ATTRIBUTE_HEADER_BYTES).next_multiple_of(4);
@@ -207,11 +198,7 @@ mod tests {
 
             let found = listening_sockets(port).unwrap();
 
-            let expected = Socket {
-                inode: inode(&listener),
-                address,
-                is_v6_only: false,
-            };
+            let expected = Socket { inode: inode(&listener), address, is_v6_only: false };
             assert!(found.contains(&expected), "{found:?}");
             let has_other = found.iter().any(|socket| socket.inode == inode(&other));
             assert!(!has_other, "{found:?}");

@@ -28,9 +28,7 @@ struct JsonLine<'a> {
 impl JsonLines {
     pub(super) async fn new(url: Url) -> io::Result<Self> {
         // This reads the system's certificates.
-        let client = blocking(|| node::http::builder().build())
-            .await
-            .map_err(without_url)?;
+        let client = blocking(|| node::http::builder().build()).await.map_err(without_url)?;
         Ok(Self { client, url })
     }
 
@@ -40,9 +38,9 @@ impl JsonLines {
         let response = request.body(body(batch)?).send().await;
         match response.map_err(without_url)?.status() {
             status if status.is_success() => Ok(()),
-            status @ (StatusCode::BAD_REQUEST
-            | StatusCode::PAYLOAD_TOO_LARGE
-            | StatusCode::UNPROCESSABLE_ENTITY) => Err(SendError::Rejected(status)),
+            status @ (StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE | StatusCode::UNPROCESSABLE_ENTITY) => {
+                Err(SendError::Rejected(status))
+            }
             status => Err(SendError::Status(status)),
         }
     }

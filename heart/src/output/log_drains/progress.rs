@@ -6,10 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use common::assignment::{AssignedInstance, Assignment};
-use common::id::{
-    ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, VersionNumber,
-    WorkspaceStub,
-};
+use common::id::{ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, VersionNumber, WorkspaceStub};
 use common::log_drain::{AssignedLogDrain, LogDrainStatus};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
@@ -74,10 +71,7 @@ pub(super) struct SharedProgress {
 
 impl SharedProgress {
     pub(super) fn new(progress: Progress, directories: Directories) -> Self {
-        Self {
-            progress: Arc::new(Mutex::new(progress)),
-            directories,
-        }
+        Self { progress: Arc::new(Mutex::new(progress)), directories }
     }
 
     /// Changes the progress on a thread that may read files.
@@ -103,12 +97,7 @@ impl Progress {
 
     /// Adds the application's new instances, and measures what is waiting. A drain does not get the output from
     /// before it was added.
-    pub(super) fn follow(
-        &mut self,
-        assignment: &Assignment,
-        drain: &AssignedLogDrain,
-        directories: &Directories,
-    ) {
+    pub(super) fn follow(&mut self, assignment: &Assignment, drain: &AssignedLogDrain, directories: &Directories) {
         for cursor in self.cursors.values_mut() {
             cursor.is_assigned = false;
         }
@@ -160,11 +149,7 @@ impl Progress {
                 excerpt.lines.truncate(lines_left);
             }
             lines_left -= excerpt.lines.len();
-            bytes += excerpt
-                .lines
-                .iter()
-                .map(|line| line.text.len())
-                .sum::<usize>();
+            bytes += excerpt.lines.iter().map(|line| line.text.len()).sum::<usize>();
             self.last_read = instance;
             batch.push(excerpt);
         }
@@ -172,17 +157,11 @@ impl Progress {
             // This node will never send again, so its failures must not count any longer.
             self.status.failures = 0;
         }
-        unreadable
-            .filter(|_| batch.is_empty())
-            .map_or(Ok(batch), Err)
+        unreadable.filter(|_| batch.is_empty()).map_or(Ok(batch), Err)
     }
 
     /// Reads an instance's next lines. Forgets an instance that is gone and has none.
-    fn next_excerpt(
-        &mut self,
-        instance: InstanceId,
-        directories: &Directories,
-    ) -> io::Result<Option<Excerpt>> {
+    fn next_excerpt(&mut self, instance: InstanceId, directories: &Directories) -> io::Result<Option<Excerpt>> {
         let Some(cursor) = self.cursors.get_mut(&instance) else {
             return Ok(None);
         };
@@ -191,29 +170,19 @@ impl Progress {
             LogLocation::Removed => log::read_rest(path, cursor.offset, BATCH_BYTES),
         })?;
         // A log whose segments were all deleted seems to start again.
-        if let Some(Lines {
-            lines,
-            next_offset,
-            skipped_bytes,
-        }) = read.filter(|read| read.next_offset > 0)
-        {
+        if let Some(Lines { lines, next_offset, skipped_bytes }) = read.filter(|read| read.next_offset > 0) {
             self.status.lost_bytes += skipped_bytes;
             cursor.offset = lines.first().map_or(next_offset, |line| line.offset);
             if !lines.is_empty() {
                 let source = cursor.source.clone();
-                return Ok(Some(Excerpt {
-                    source,
-                    lines,
-                    next_offset,
-                }));
+                return Ok(Some(Excerpt { source, lines, next_offset }));
             }
         }
         if !cursor.is_assigned && !directories.instance(instance).root().exists() {
             // The log may have moved since it was read, together with more lines.
             let length = cursor.length(directories)?;
             if length.is_none_or(|length| length <= cursor.offset) {
-                self.status.lost_bytes +=
-                    length.unwrap_or(cursor.end).saturating_sub(cursor.offset);
+                self.status.lost_bytes += length.unwrap_or(cursor.end).saturating_sub(cursor.offset);
                 self.cursors.remove(&instance);
             }
         }
@@ -252,12 +221,7 @@ impl Cursor {
             instance: instance.id,
             node,
         };
-        Self {
-            source,
-            is_assigned: true,
-            offset: 0,
-            end: 0,
-        }
+        Self { source, is_assigned: true, offset: 0, end: 0 }
     }
 
     /// The length of the log. None if nothing is left of it.

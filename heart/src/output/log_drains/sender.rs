@@ -63,16 +63,12 @@ enum Receiver {
 impl Receiver {
     async fn open(drain: &AssignedLogDrain) -> Result<Self, SendError> {
         let url = Url::parse(drain.url.reveal()).map_err(|_| SendError::Url)?;
-        Ok(
-            match DrainScheme::parse(url.scheme()).ok_or(SendError::Url)? {
-                scheme @ (DrainScheme::SyslogTls | DrainScheme::Syslog) => {
-                    Self::Syslog(Syslog::connect(&url, scheme).await?)
-                }
-                DrainScheme::Https | DrainScheme::Http => {
-                    Self::JsonLines(JsonLines::new(url).await?)
-                }
-            },
-        )
+        Ok(match DrainScheme::parse(url.scheme()).ok_or(SendError::Url)? {
+            scheme @ (DrainScheme::SyslogTls | DrainScheme::Syslog) => {
+                Self::Syslog(Syslog::connect(&url, scheme).await?)
+            }
+            DrainScheme::Https | DrainScheme::Http => Self::JsonLines(JsonLines::new(url).await?),
+        })
     }
 
     async fn send(mut self, batch: &[Excerpt]) -> Result<Self, SendError> {
@@ -117,26 +113,16 @@ pub(super) async fn run(drain: AssignedLogDrain, progress: SharedProgress) {
             }
             Ok(()) => {}
         }
-        let failed = outcome
-            .is_err()
-            .then(|| Instant::now() + backoff.next_wait());
+        let failed = outcome.is_err().then(|| Instant::now() + backoff.next_wait());
         let recorded = progress.change(move |progress, _| record(progress, &batch, outcome));
         let is_busy = recorded.await;
-        let next = if is_busy {
-            started
-        } else {
-            started + POLL_INTERVAL
-        };
+        let next = if is_busy { started } else { started + POLL_INTERVAL };
         tokio::time::sleep_until(failed.unwrap_or(next)).await;
     }
 }
 
 /// Sends a batch, and returns the connection for the next one.
-async fn send(
-    drain: &AssignedLogDrain,
-    open: Option<Receiver>,
-    batch: &[Excerpt],
-) -> Result<Receiver, SendError> {
+async fn send(drain: &AssignedLogDrain, open: Option<Receiver>, batch: &[Excerpt]) -> Result<Receiver, SendError> {
     if let Some(receiver) = open {
         match receiver.send(batch).await {
             // Receivers close idle connections, which is not a failure.
@@ -160,9 +146,7 @@ fn record(progress: &mut Progress, batch: &[Excerpt], outcome: Result<(), SendEr
     }
     progress.status.failures = progress.status.failures.saturating_add(1);
     let hint = error.source().map(|_| "; the node's log has details");
-    progress.status.last_error = Some(LogDrainError {
-        at: wall_clock(),
-        message: format!("{error}{}", hint.unwrap_or_default()),
-    });
+    progress.status.last_error =
+        Some(LogDrainError { at: wall_clock(), message: format!("{error}{}", hint.unwrap_or_default()) });
     false
 }

@@ -51,11 +51,7 @@ pub(super) struct Syslog {
 impl Syslog {
     pub(super) async fn connect(url: &Url, scheme: DrainScheme) -> io::Result<Self> {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let default_port = if scheme.has_tls() {
-            TLS_PORT
-        } else {
-            PLAIN_PORT
-        };
+        let default_port = if scheme.has_tls() { TLS_PORT } else { PLAIN_PORT };
         let tcp = TcpStream::connect((host, url.port().unwrap_or(default_port))).await?;
         tcp.set_nodelay(true)?;
         let socket = tcp.as_fd().try_clone_to_owned()?;
@@ -72,8 +68,7 @@ impl Syslog {
             stream,
             socket,
             opened: Instant::now(),
-            structured_data: parameter
-                .map_or_else(|| "-".to_owned(), |(_, data)| data.into_owned()),
+            structured_data: parameter.map_or_else(|| "-".to_owned(), |(_, data)| data.into_owned()),
         })
     }
 
@@ -100,21 +95,13 @@ impl Syslog {
                 Err(_) => {}
             }
         }
-        Err(io::Error::other(
-            "the receiver keeps sending, so it is not a syslog server",
-        ))
+        Err(io::Error::other("the receiver keeps sending, so it is not a syslog server"))
     }
 }
 
 /// The messages for a line, each preceded by its length.
 fn frames_of(source: &LineSource, structured_data: &str, line: &Line) -> Vec<String> {
-    let LineSource {
-        application,
-        workspace,
-        instance_type,
-        instance,
-        ..
-    } = source;
+    let LineSource { application, workspace, instance_type, instance, .. } = source;
     let (time, name) = (line.time, application.as_str());
     let header = format!(
         "{PRIORITY_AND_VERSION} {time} {name}.{workspace} {name:.APP_NAME_MAX$} {instance_type}.{instance} - {structured_data} "

@@ -42,11 +42,7 @@ pub(crate) struct PackageMetadata {
 
 impl PackageMetadata {
     pub(crate) fn new(summary: &Summary, boot_id: String) -> Self {
-        Self {
-            bytes: summary.bytes_on_disk,
-            boot_id,
-            is_synced: false,
-        }
+        Self { bytes: summary.bytes_on_disk, boot_id, is_synced: false }
     }
 
     /// Writes the record into a package's directory.
@@ -58,9 +54,7 @@ impl PackageMetadata {
 
     /// Reads the record from a package's directory.
     pub(crate) fn read(directory: &Path) -> io::Result<Self> {
-        Ok(serde_json::from_slice(&fs::read(
-            directory.join(METADATA_FILE),
-        )?)?)
+        Ok(serde_json::from_slice(&fs::read(directory.join(METADATA_FILE))?)?)
     }
 }
 
@@ -90,11 +84,7 @@ impl Packages {
     /// application is `deleted`, or if the disk is crowded.
     ///
     /// Blocks.
-    pub(crate) fn evict(
-        &self,
-        needed: &BTreeSet<Digest>,
-        deleted: &[ApplicationId],
-    ) -> io::Result<()> {
+    pub(crate) fn evict(&self, needed: &BTreeSet<Digest>, deleted: &[ApplicationId]) -> io::Result<()> {
         needed.clone_into(&mut self.needed.lock());
         let mut unused = self.unused(needed)?;
         unused.sort_by_key(|package| std::cmp::Reverse(package.used));
@@ -139,8 +129,7 @@ impl Packages {
             .filter_map(|directory| Some((PackageMetadata::read(&directory).ok()?, directory)))
             .filter(|(metadata, _)| !metadata.is_synced)
             .collect();
-        rustix::fs::syncfs(fs::File::open(self.directories.root())?)
-            .inspect_err(|_| self.mark_unflushed())?;
+        rustix::fs::syncfs(fs::File::open(self.directories.root())?).inspect_err(|_| self.mark_unflushed())?;
         for (mut metadata, directory) in fresh {
             metadata.is_synced = true;
             match metadata.write(&directory) {
@@ -155,8 +144,7 @@ impl Packages {
     /// True if this heart or an earlier one saw the disk fail to write something in this boot.
     fn is_unflushed(&self) -> bool {
         let recorded = fs::read_to_string(self.directories.unflushed());
-        self.unflushed.load(Ordering::Relaxed)
-            || recorded.is_ok_and(|boot_id| boot_id == self.boot_id)
+        self.unflushed.load(Ordering::Relaxed) || recorded.is_ok_and(|boot_id| boot_id == self.boot_id)
     }
 
     /// Records that the disk failed to write something, for the rest of this boot.
@@ -188,8 +176,8 @@ impl Packages {
         }
         for entry in fs::read_dir(self.directories.partial_packages())? {
             let entry = entry?;
-            let is_usable = partial_digest(&entry.file_name())
-                .is_some_and(|digest| !self.directories.package(&digest).exists());
+            let is_usable =
+                partial_digest(&entry.file_name()).is_some_and(|digest| !self.directories.package(&digest).exists());
             let path = entry.path();
             if !is_usable && let Err(error) = remove_if_present(&path) {
                 tracing::error!(path = %path.display(), %error, "could not remove an incomplete download");
@@ -213,10 +201,7 @@ impl Packages {
         if leases.contains_key(digest) {
             return Ok(());
         }
-        let trash = self
-            .directories
-            .partial_packages()
-            .join(format!("{digest}.removed"));
+        let trash = self.directories.partial_packages().join(format!("{digest}.removed"));
         remove_if_present(&trash)?;
         fs::rename(self.directories.package(digest), &trash)?;
         drop(leases);
@@ -238,9 +223,8 @@ impl Packages {
         }
         for entry in fs::read_dir(self.directories.partial_packages())? {
             let entry = entry?;
-            let is_needed = partial_digest(&entry.file_name()).is_none_or(|digest| {
-                needed.contains(&digest) || self.leases.lock().contains_key(&digest)
-            });
+            let is_needed = partial_digest(&entry.file_name())
+                .is_none_or(|digest| needed.contains(&digest) || self.leases.lock().contains_key(&digest));
             if !is_needed {
                 remove_if_present(&entry.path())?;
             }

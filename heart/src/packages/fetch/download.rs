@@ -39,10 +39,7 @@ struct DownloadTimeouts {
 
 /// The pacemaker only opens a file before it responds, which takes seconds on a busy disk. Gaps between bytes may be
 /// longer: after losing several packets in a row, TCP may wait more than ten seconds before it sends them again.
-const TIMEOUT: DownloadTimeouts = DownloadTimeouts {
-    answer: Duration::from_secs(10),
-    bytes: Duration::from_secs(20),
-};
+const TIMEOUT: DownloadTimeouts = DownloadTimeouts { answer: Duration::from_secs(10), bytes: Duration::from_secs(20) };
 
 /// How much of a partial file to hash at once.
 const READ_BYTES: usize = 64 * 1024;
@@ -67,18 +64,13 @@ enum DownloadError {
 impl From<pacemaker_client::Error> for DownloadError {
     fn from(error: pacemaker_client::Error) -> Self {
         let failure = failure_of(FailureCode::FetchFailed, &error);
-        if error.is_unreachable() {
-            Self::Off(failure)
-        } else {
-            Self::ForGood(failure)
-        }
+        if error.is_unreachable() { Self::Off(failure) } else { Self::ForGood(failure) }
     }
 }
 
 impl DownloadError {
     fn stalled(waited: Duration) -> Self {
-        let text =
-            format!("could not download the package: the pacemaker sent nothing for {waited:?}");
+        let text = format!("could not download the package: the pacemaker sent nothing for {waited:?}");
         Self::Off(failure(FailureCode::FetchFailed, text))
     }
 }
@@ -107,14 +99,8 @@ impl Packages {
     }
 
     /// Downloads all bytes. Returns true if they came from several responses.
-    async fn download_to(
-        &self,
-        path: &Path,
-        package: &PackageReference,
-    ) -> Result<(bool, Partial), Failure> {
-        let mut partial = Partial::open(path.to_owned(), package.size)
-            .await
-            .map_err(|error| disk(&error))?;
+    async fn download_to(&self, path: &Path, package: &PackageReference) -> Result<(bool, Partial), Failure> {
+        let mut partial = Partial::open(path.to_owned(), package.size).await.map_err(|error| disk(&error))?;
         let mut was_resumed = partial.length > 0;
         let mut attempts = 0;
         while partial.length < package.size {
@@ -124,11 +110,7 @@ impl Packages {
                 Err(DownloadError::ForGood(failure)) => return Err(failure),
                 Err(DownloadError::Off(failure)) => {
                     was_resumed |= partial.length > 0;
-                    attempts = if partial.length > before {
-                        1
-                    } else {
-                        attempts + 1
-                    };
+                    attempts = if partial.length > before { 1 } else { attempts + 1 };
                     if attempts >= ATTEMPTS {
                         return Err(failure);
                     }
@@ -146,37 +128,24 @@ impl Packages {
         partial: &mut Partial,
         time_limit: DownloadTimeouts,
     ) -> Result<(), DownloadError> {
-        let answer = self
-            .client
-            .download_package(&package.digest, partial.length);
-        let mut stream = timeout(time_limit.answer, answer)
-            .await
-            .map_err(|_| DownloadError::stalled(time_limit.answer))??;
+        let answer = self.client.download_package(&package.digest, partial.length);
+        let mut stream =
+            timeout(time_limit.answer, answer).await.map_err(|_| DownloadError::stalled(time_limit.answer))??;
         let before = partial.length;
-        while let Some(bytes) = timeout(time_limit.bytes, stream.next())
-            .await
-            .map_err(|_| DownloadError::stalled(time_limit.bytes))?
+        while let Some(bytes) =
+            timeout(time_limit.bytes, stream.next()).await.map_err(|_| DownloadError::stalled(time_limit.bytes))?
         {
             let bytes = bytes?;
             if partial.length + bytes.len() as u64 > package.size {
                 partial.discard().await.map_err(DownloadError::ForGood)?;
-                return Err(DownloadError::ForGood(damaged(
-                    package,
-                    "it is larger than expected",
-                )));
+                return Err(DownloadError::ForGood(damaged(package, "it is larger than expected")));
             }
-            partial
-                .append(&bytes)
-                .await
-                .map_err(|error| DownloadError::ForGood(disk(&error)))?;
+            partial.append(&bytes).await.map_err(|error| DownloadError::ForGood(disk(&error)))?;
             self.crash.at(CrashPoint::DuringFetch);
         }
         if partial.length == before {
             partial.discard().await.map_err(DownloadError::ForGood)?;
-            return Err(DownloadError::ForGood(damaged(
-                package,
-                "it is smaller than expected",
-            )));
+            return Err(DownloadError::ForGood(damaged(package, "it is smaller than expected")));
         }
         Ok(())
     }
@@ -187,17 +156,8 @@ impl Partial {
     async fn open(path: PathBuf, size: u64) -> std::io::Result<Self> {
         let path_to_hash = path.clone();
         let (hasher, length) = host::blocking(move || hash_existing(&path_to_hash, size)).await?;
-        let file = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&path)
-            .await?;
-        Ok(Self {
-            path,
-            file,
-            hasher,
-            length,
-        })
+        let file = OpenOptions::new().create(true).append(true).open(&path).await?;
+        Ok(Self { path, file, hasher, length })
     }
 
     async fn append(&mut self, bytes: &[u8]) -> std::io::Result<()> {
@@ -218,9 +178,7 @@ impl Partial {
 
     /// Deletes the file, so that the next attempt starts from the beginning.
     async fn discard(&mut self) -> Result<(), Failure> {
-        tokio::fs::remove_file(&self.path)
-            .await
-            .map_err(|error| disk(&error))
+        tokio::fs::remove_file(&self.path).await.map_err(|error| disk(&error))
     }
 }
 
@@ -247,10 +205,7 @@ fn hash_existing(path: &Path, size: u64) -> std::io::Result<(Hasher, u64)> {
 }
 
 fn damaged(package: &PackageReference, reason: &str) -> Failure {
-    failure(
-        FailureCode::PackageDamaged,
-        format!("package {} is damaged: {reason}", package.digest),
-    )
+    failure(FailureCode::PackageDamaged, format!("package {} is damaged: {reason}", package.digest))
 }
 
 fn disk(error: &std::io::Error) -> Failure {
@@ -315,18 +270,10 @@ mod tests {
             CancellationToken::new(),
         );
         let package = samples::package("content");
-        let mut partial = Partial::open(temp_dir.path().join("partial"), package.size)
-            .await
-            .unwrap();
-        let timeout = DownloadTimeouts {
-            answer: Duration::from_millis(100),
-            bytes: Duration::from_millis(200),
-        };
+        let mut partial = Partial::open(temp_dir.path().join("partial"), package.size).await.unwrap();
+        let timeout = DownloadTimeouts { answer: Duration::from_millis(100), bytes: Duration::from_millis(200) };
 
-        let broken = packages
-            .download_part(&package, &mut partial, timeout)
-            .await
-            .unwrap_err();
+        let broken = packages.download_part(&package, &mut partial, timeout).await.unwrap_err();
         stopped.await.unwrap();
         let DownloadError::Off(failure) = broken else {
             panic!("it is worth another try");

@@ -46,12 +46,7 @@ pub(crate) fn set_aside(volume: &Volume, store: &Path, release: VersionNumber) -
 }
 
 /// Creates a volume in `store`, unless it exists. If the image has no such directory, it belongs to `user`. Blocks.
-pub(crate) fn create(
-    new: &NewVolume,
-    store: &Path,
-    tree: &ImageTree,
-    user: Option<u32>,
-) -> io::Result<()> {
+pub(crate) fn create(new: &NewVolume, store: &Path, tree: &ImageTree, user: Option<u32>) -> io::Result<()> {
     let volume = &new.volume;
     let target = store.join(&volume.name);
     if target.symlink_metadata().is_ok() {
@@ -71,10 +66,7 @@ pub(crate) fn create(
         // The image may serve this directory, so the name cannot be guessed.
         let number = getrandom::u64().map_err(io::Error::other)?;
         set_owner(&recovery.set_aside(), user)?;
-        fs::rename(
-            recovery.set_aside(),
-            staged.join(format!(".pm-not-carried-{number:x}")),
-        )?;
+        fs::rename(recovery.set_aside(), staged.join(format!(".pm-not-carried-{number:x}")))?;
     }
     // After a power cut, it must be complete or missing.
     syncfs(File::open(store)?)?;
@@ -85,12 +77,7 @@ pub(crate) fn create(
 
 /// Fills `staged` with the image's directory and the changes of the instances.
 fn stage_directory(
-    NewVolume {
-        volume,
-        writers,
-        inherited,
-        ..
-    }: &NewVolume,
+    NewVolume { volume, writers, inherited, .. }: &NewVolume,
     staged: &Path,
     (tree, user): (&ImageTree, Option<u32>),
     recovery: &mut Recovery,
@@ -109,20 +96,14 @@ fn stage_directory(
     } else if let Some(path) = volume.kept_path() {
         recovery.merge(writers, &path)?;
         // An instance that still runs may have replaced a directory with a link meanwhile.
-        open_below(
-            &File::open(recovery.files())?,
-            path.relative(),
-            OFlags::DIRECTORY,
-        )?;
+        open_below(&File::open(recovery.files())?, path.relative(), OFlags::DIRECTORY)?;
     }
     Ok(())
 }
 
 /// Returns a new directory with the newest state of a file, which is first collected at `staged`.
 fn stage_file(
-    NewVolume {
-        volume, writers, ..
-    }: &NewVolume,
+    NewVolume { volume, writers, .. }: &NewVolume,
     staged: &Path,
     tree: &ImageTree,
     recovery: &mut Recovery,
@@ -135,9 +116,7 @@ fn stage_file(
             lchown(staged, Some(metadata.uid()), Some(metadata.gid()))?;
         }
         Ok(_) => {
-            return Err(io::Error::other(format!(
-                "{path} is not a file: add a slash to keep a directory"
-            )));
+            return Err(io::Error::other(format!("{path} is not a file: add a slash to keep a directory")));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),

@@ -26,11 +26,7 @@ const DEPTH_MAX: usize = 64;
 
 /// Rewrites the lists in a script for bash or sh. A script with unbalanced syntax is left for the shell to refuse.
 pub(crate) fn check_and_lists(script: &str) -> String {
-    let mut reader = ScriptReader {
-        script,
-        rest: script,
-        ..ScriptReader::default()
-    };
+    let mut reader = ScriptReader { script, rest: script, ..ScriptReader::default() };
     if reader.commands_until("", 0).is_none() {
         return script.to_owned();
     }
@@ -159,10 +155,7 @@ impl<'a> ScriptReader<'a> {
         } else if self.skip("<(") || self.skip(">(") {
             self.substitution(depth)?;
         } else if !OPERATORS.split(' ').any(|operator| self.skip(operator)) {
-            while self
-                .rest
-                .starts_with(|letter| !" \t\n;&|<>()".contains(letter))
-            {
+            while self.rest.starts_with(|letter| !" \t\n;&|<>()".contains(letter)) {
                 self.word_part("", depth)?;
             }
         }
@@ -170,8 +163,7 @@ impl<'a> ScriptReader<'a> {
         if token == "\n" {
             for delimiter in std::mem::take(&mut self.delimiters) {
                 let mut lines = self.rest.split_inclusive('\n');
-                lines
-                    .find(|line| self.skip(line) && line.trim_matches(['\t', '\n']) == delimiter)?;
+                lines.find(|line| self.skip(line) && line.trim_matches(['\t', '\n']) == delimiter)?;
             }
         }
         Some((start, token))
@@ -220,10 +212,7 @@ impl<'a> ScriptReader<'a> {
     }
 
     fn skip(&mut self, prefix: &str) -> bool {
-        self.rest
-            .strip_prefix(prefix)
-            .map(|rest| self.rest = rest)
-            .is_some()
+        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
     }
 }
 
@@ -249,10 +238,7 @@ mod tests {
     /// Whether a script succeeds, and its output.
     fn run(shell: &str, script: &str) -> (bool, String) {
         let output = Command::new(shell).args(["-ec", script]).output().unwrap();
-        (
-            output.status.success(),
-            String::from_utf8(output.stdout).unwrap(),
-        )
+        (output.status.success(), String::from_utf8(output.stdout).unwrap())
     }
 
     /// D13
@@ -279,11 +265,7 @@ mod tests {
             for shell in ["bash", "sh"] {
                 let script = check_and_lists(&format!("echo a\n{commands}\necho next"));
 
-                assert_eq!(
-                    run(shell, &script),
-                    (false, "a\n".to_owned()),
-                    "{shell}: {script}"
-                );
+                assert_eq!(run(shell, &script), (false, "a\n".to_owned()), "{shell}: {script}");
             }
         }
     }
@@ -313,9 +295,7 @@ mod tests {
             "set a b; for x do echo if $x && echo done; done",
             "true && for x in a; do\necho $x\ndone |\ncat",
         ];
-        let portable = portable
-            .into_iter()
-            .flat_map(|text| [("bash", text), ("sh", text)]);
+        let portable = portable.into_iter().flat_map(|text| [("bash", text), ("sh", text)]);
         let only_bash = [
             "[[ -d / && ( -f /absent ) ]] && echo b",
             "((1 && 0)) && echo b",
@@ -328,8 +308,7 @@ mod tests {
         for (shell, commands) in portable.chain(only_bash.map(|text| ("bash", text))) {
             let (succeeded, output) = run(shell, &format!("{commands}\necho next"));
             // The failure shows that the script was understood to its end.
-            let script =
-                check_and_lists(&format!("{commands}\necho next\nfalse && :\necho too far"));
+            let script = check_and_lists(&format!("{commands}\necho next\nfalse && :\necho too far"));
 
             assert!(succeeded, "{commands}");
             assert_eq!(run(shell, &script), (false, output), "{shell}: {script}");

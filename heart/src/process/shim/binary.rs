@@ -10,11 +10,8 @@ use std::path::Path;
 const ELF: &[u8] = b"\x7fELF";
 
 /// The first bytes of programs for other systems.
-const FOREIGN: [(&[u8], &str); 3] = [
-    (b"MZ", "Windows"),
-    (b"\xcf\xfa\xed\xfe", "macOS"),
-    (b"\xca\xfe\xba\xbe\0\0\0", "macOS"),
-];
+const FOREIGN: [(&[u8], &str); 3] =
+    [(b"MZ", "Windows"), (b"\xcf\xfa\xed\xfe", "macOS"), (b"\xca\xfe\xba\xbe\0\0\0", "macOS")];
 
 /// The offsets of the processor and of the address size in the header.
 const MACHINE_AT: usize = 18;
@@ -51,11 +48,7 @@ pub(super) fn diagnose(path: &Path, start: &[u8]) -> Option<String> {
     let machine = number(start, MACHINE_AT)?;
     let native = native_machine().ok()?;
     if machine != native {
-        return Some(format!(
-            "was built for {}, but this node has {}",
-            machine_name(machine),
-            machine_name(native)
-        ));
+        return Some(format!("was built for {}, but this node has {}", machine_name(machine), machine_name(native)));
     }
     let loader = loader(path, start).ok()??;
     (!Path::new(&loader).exists()).then(|| {
@@ -74,10 +67,7 @@ fn native_machine() -> io::Result<u16> {
 
 fn machine_name(machine: u16) -> String {
     let known = MACHINES.iter().find(|(number, _)| *number == machine);
-    known.map_or_else(
-        || format!("another processor (number {machine})"),
-        |(_, name)| (*name).to_owned(),
-    )
+    known.map_or_else(|| format!("another processor (number {machine})"), |(_, name)| (*name).to_owned())
 }
 
 /// The loader that a program needs; none for a static one.

@@ -40,10 +40,7 @@ pub(crate) fn explain(specification: &Specification) -> Option<String> {
     let program = specification.arguments.first()?;
     let directory = &specification.directory;
     if !specification.host_path(Path::new("")).is_dir() {
-        return Some(format!(
-            "its directory {} does not exist",
-            directory.display()
-        ));
+        return Some(format!("its directory {} does not exist", directory.display()));
     }
     match find(program, specification) {
         Some(path) => diagnose(&path, specification, INTERPRETERS_MAX),
@@ -55,12 +52,9 @@ pub(crate) fn explain(specification: &Specification) -> Option<String> {
 /// The file that a program's name refers to: the first executable one, or else the first one.
 fn find(program: &str, specification: &Specification) -> Option<PathBuf> {
     let candidates = launch::programs(program, specification);
-    let candidates = candidates
-        .iter()
-        .map(|candidate| specification.directory.join(candidate));
-    let found: Vec<PathBuf> = candidates
-        .filter(|path| specification.host_path(path).symlink_metadata().is_ok())
-        .collect();
+    let candidates = candidates.iter().map(|candidate| specification.directory.join(candidate));
+    let found: Vec<PathBuf> =
+        candidates.filter(|path| specification.host_path(path).symlink_metadata().is_ok()).collect();
     let mut all = found.iter();
     let usable = all.find(|path| {
         let file = specification.host_path(path);
@@ -71,34 +65,23 @@ fn find(program: &str, specification: &Specification) -> Option<PathBuf> {
 
 /// Describes a program that cannot be found, with a suggestion if possible.
 fn missing(program: &str, specification: &Specification) -> String {
-    let mut text = format!(
-        "there is no `{program}` in the PATH of this node, {}",
-        launch::path(specification)
-    );
+    let mut text = format!("there is no `{program}` in the PATH of this node, {}", launch::path(specification));
     let newer = format!("{program}3");
     if find(&newer, specification).is_some() {
         text.push_str(&format!("; there is a `{newer}`"));
     } else if specification.host_path(Path::new(program)).is_file() {
-        text.push_str(&format!(
-            "; the file of that name in the application is `./{program}`"
-        ));
+        text.push_str(&format!("; the file of that name in the application is `./{program}`"));
     }
     text
 }
 
 /// What is wrong with an existing file, or with what it needs.
 fn diagnose(path: &Path, specification: &Specification, interpreters: usize) -> Option<String> {
-    let name = path
-        .strip_prefix(&specification.directory)
-        .unwrap_or(path)
-        .display();
+    let name = path.strip_prefix(&specification.directory).unwrap_or(path).display();
     let file = specification.host_path(path);
     let Ok(metadata) = file.metadata() else {
         let target = fs::read_link(&file).unwrap_or_default();
-        return Some(format!(
-            "`{name}` is a link to {}, which does not exist on this node",
-            target.display()
-        ));
+        return Some(format!("`{name}` is a link to {}, which does not exist on this node", target.display()));
     };
     if metadata.is_dir() {
         return Some(format!("`{name}` is a directory"));
@@ -160,17 +143,8 @@ impl FirstLine {
         }
     }
 
-    fn diagnose(
-        &self,
-        name: &str,
-        specification: &Specification,
-        interpreters: usize,
-    ) -> Option<String> {
-        let Self {
-            text,
-            interpreter,
-            argument,
-        } = self;
+    fn diagnose(&self, name: &str, specification: &Specification, interpreters: usize) -> Option<String> {
+        let Self { text, interpreter, argument } = self;
         if text.ends_with('\r') {
             return Some(format!(
                 "the first line of `{name}` has a Windows line ending, which becomes part of `{}`: save it with Unix line endings (`sed -i 's/\\r$//' {name}`)",
@@ -193,9 +167,7 @@ impl FirstLine {
 
 /// What is wrong with a script that finds its interpreter with `env`.
 fn diagnose_env(name: &str, argument: &str, specification: &Specification) -> Option<String> {
-    let words = argument
-        .strip_prefix("-S")
-        .or_else(|| argument.strip_prefix("--split-string="));
+    let words = argument.strip_prefix("-S").or_else(|| argument.strip_prefix("--split-string="));
     if words.is_none() && argument.contains([' ', '\t']) && !argument.starts_with('-') {
         return Some(format!(
             "`env` reads `{argument}` in the first line of `{name}` as a single name: write `#!/usr/bin/env -S {argument}`"
@@ -205,10 +177,9 @@ fn diagnose_env(name: &str, argument: &str, specification: &Specification) -> Op
     let program = words.find(|word| !word.starts_with('-') && !word.contains('='))?;
     match find(program, specification) {
         Some(_) => None,
-        None => Some(format!(
-            "`{name}` asks for `{program}` in its first line, but {}",
-            missing(program, specification)
-        )),
+        None => {
+            Some(format!("`{name}` asks for `{program}` in its first line, but {}", missing(program, specification)))
+        }
     }
 }
 

@@ -1,8 +1,5 @@
 //! The unsafe system calls of shims and their server.
-#![expect(
-    unsafe_code,
-    reason = "fork, descriptors and signal actions affect the whole process"
-)]
+#![expect(unsafe_code, reason = "fork, descriptors and signal actions affect the whole process")]
 
 use std::fs::File;
 use std::os::fd::AsRawFd as _;
@@ -46,9 +43,9 @@ fn fork_result(result: libc::pid_t) -> io::Result<ForkSide> {
             Err(io::Error::new(error.kind(), message))
         }
         0 => Ok(ForkSide::Child),
-        child => Ok(ForkSide::Parent(Pid::from_raw(child).ok_or_else(|| {
-            io::Error::other("fork returned an invalid process ID")
-        })?)),
+        child => Ok(ForkSide::Parent(
+            Pid::from_raw(child).ok_or_else(|| io::Error::other("fork returned an invalid process ID"))?,
+        )),
     }
 }
 
@@ -70,13 +67,7 @@ pub(super) fn fork_into(group: Option<&File>) -> io::Result<ForkSide> {
     };
     // SAFETY: the same as for `fork`. The C library does not notice this call, which matters only to processes that
     // create threads. The child executes a program or exits.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_clone3,
-            &raw const arguments,
-            size_of::<libc::clone_args>(),
-        )
-    };
+    let result = unsafe { libc::syscall(libc::SYS_clone3, &raw const arguments, size_of::<libc::clone_args>()) };
     match libc::pid_t::try_from(result) {
         Ok(result) if result >= 0 => fork_result(result),
         _ => fork(),

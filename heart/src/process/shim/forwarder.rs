@@ -32,15 +32,10 @@ pub(super) struct Forwarder(Runtime);
 struct NetnsThread(mpsc::Sender<Box<dyn FnOnce() + Send>>);
 
 impl NetnsThread {
-    async fn run<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
+    async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
         let (sender, receiver) = oneshot::channel();
         // If the thread has ended, the receiver says so.
-        self.0
-            .send(Box::new(move || drop(sender.send(work()))))
-            .ok();
+        self.0.send(Box::new(move || drop(sender.send(work())))).ok();
         receiver.await.map_err(io::Error::other)?
     }
 
@@ -59,14 +54,9 @@ impl Forwarder {
         let (sender, tasks) = mpsc::channel::<Box<dyn FnOnce() + Send>>();
         std::thread::Builder::new().spawn(move || tasks.into_iter().for_each(|work| work()))?;
         let netns = NetnsThread(sender);
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_io()
-            .enable_time()
-            .build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
         runtime.block_on(async {
-            netns
-                .run(move || Ok(setns(namespace, CloneFlags::CLONE_NEWNET)?))
-                .await?;
+            netns.run(move || Ok(setns(namespace, CloneFlags::CLONE_NEWNET)?)).await?;
             netns.run(move || interfaces::configure(&commands)).await?;
             name_servers::start(&network.name_servers, &netns).await?;
             let activity = incoming::start(network, &netns);
@@ -82,11 +72,7 @@ impl Forwarder {
 }
 
 fn socket(address: SocketAddr) -> io::Result<TcpSocket> {
-    if address.is_ipv4() {
-        TcpSocket::new_v4()
-    } else {
-        TcpSocket::new_v6()
-    }
+    if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }
 
 fn listen(socket: TcpSocket, address: SocketAddr) -> io::Result<TcpListener> {

@@ -38,24 +38,14 @@ pub(crate) struct FrozenProcesses {
 impl FrozenProcesses {
     /// Blocks until all processes of these runs have stopped.
     pub(crate) fn stop(runs: &[ProcessRecord], pm: &Path, deadline: Instant) -> io::Result<Self> {
-        let guard = Command::new(pm)
-            .args(["shim", GUARD])
-            .stdin(Stdio::piped())
-            .process_group(0)
-            .spawn()?;
-        let mut frozen = Self {
-            stopped: Vec::new(),
-            seen: BTreeSet::new(),
-            guard,
-        };
+        let guard = Command::new(pm).args(["shim", GUARD]).stdin(Stdio::piped()).process_group(0).spawn()?;
+        let mut frozen = Self { stopped: Vec::new(), seen: BTreeSet::new(), guard };
         // Orphans move to a parent that the walk has passed, so it is repeated until it finds nothing new.
         loop {
             let before = frozen.seen.len();
             let mut generation: Vec<u32> = runs.iter().flat_map(first_processes).collect();
             while !generation.is_empty() {
-                generation
-                    .iter()
-                    .try_for_each(|pid| frozen.stop_one(*pid))?;
+                generation.iter().try_for_each(|pid| frozen.stop_one(*pid))?;
                 while Instant::now() < deadline && generation.iter().copied().any(is_running) {
                     sleep();
                 }
@@ -71,10 +61,7 @@ impl FrozenProcesses {
     }
 
     fn stop_one(&mut self, pid: u32) -> io::Result<()> {
-        let process = (
-            pid,
-            ProcessStat::read(pid).map_or(0, |stat| stat.start_time_ticks),
-        );
+        let process = (pid, ProcessStat::read(pid).map_or(0, |stat| stat.start_time_ticks));
         // A process that a user has stopped stays so afterwards.
         if self.seen.insert(process) && is_running(pid) {
             let guard = self.guard.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
@@ -99,17 +86,8 @@ impl Drop for FrozenProcesses {
 pub(super) fn guard() {
     let deadline = Instant::now() + FREEZE_LIMIT;
     let (sender, lines) = mpsc::channel();
-    std::thread::spawn(move || {
-        io::stdin()
-            .lines()
-            .map_while(Result::ok)
-            .try_for_each(|line| sender.send(line))
-    });
-    let lines = std::iter::from_fn(|| {
-        lines
-            .recv_timeout(deadline.saturating_duration_since(Instant::now()))
-            .ok()
-    });
+    std::thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
+    let lines = std::iter::from_fn(|| lines.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok());
     let processes = lines.filter_map(|line| {
         let (pid, start) = line.split_once(' ')?;
         pid.parse().ok().zip(start.parse().ok())
@@ -129,27 +107,15 @@ fn first_processes(run: &ProcessRecord) -> Vec<u32> {
         return Vec::new();
     }
     let is_own = |pid: u32| {
-        fs::read_to_string(format!("/proc/{pid}/comm"))
-            .is_ok_and(|name| OWN_PROCESSES.contains(&name.as_str()))
+        fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| OWN_PROCESSES.contains(&name.as_str()))
     };
     let all = children(run.shim.pid).into_iter();
-    all.flat_map(|pid| {
-        if is_own(pid) {
-            children(pid)
-        } else {
-            vec![pid]
-        }
-    })
-    .collect()
+    all.flat_map(|pid| if is_own(pid) { children(pid) } else { vec![pid] }).collect()
 }
 
 /// True if a thread has neither stopped nor ended. It only stops after the write that it is in.
 fn is_running(pid: u32) -> bool {
-    let threads = fs::read_dir(format!("/proc/{pid}/task"))
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut stats = threads
-        .filter_map(|thread| ProcessStat::read(thread.file_name().to_str()?.parse().ok()?).ok());
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let mut stats = threads.filter_map(|thread| ProcessStat::read(thread.file_name().to_str()?.parse().ok()?).ok());
     stats.any(|stat| !b"TtZXx".contains(&stat.state))
 }

@@ -44,10 +44,7 @@ impl InitProcess {
     fn fork(title: &str) -> io::Result<Self> {
         let (end, liveness_pipe) = pipe_with(PipeFlags::CLOEXEC)?;
         match fork::fork()? {
-            ForkSide::Parent(process) => Ok(Self {
-                process,
-                liveness_pipe,
-            }),
+            ForkSide::Parent(process) => Ok(Self { process, liveness_pipe }),
             ForkSide::Child => {
                 super::title::set(title);
                 // On an error, the keeper ends, and the shim's next step fails.
@@ -59,10 +56,7 @@ impl InitProcess {
 
     /// Tells a keeper outside of the namespace which process is the first in it.
     pub(super) fn guard(&self, first: Pid) -> io::Result<()> {
-        rustix::io::write(
-            &self.liveness_pipe,
-            &first.as_raw_nonzero().get().to_ne_bytes(),
-        )?;
+        rustix::io::write(&self.liveness_pipe, &first.as_raw_nonzero().get().to_ne_bytes())?;
         Ok(())
     }
 
@@ -81,9 +75,8 @@ fn wait_for_close(end: &OwnedFd) -> io::Result<()> {
     fork::let_kernel_reap();
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     rustix::thread::set_name(c"pm-keeper")?;
-    let read = |bytes: &mut [u8; 4]| {
-        rustix::io::retry_on_intr(|| rustix::io::read(rustix::stdio::stdin(), &mut *bytes))
-    };
+    let read =
+        |bytes: &mut [u8; 4]| rustix::io::retry_on_intr(|| rustix::io::read(rustix::stdio::stdin(), &mut *bytes));
     let mut number = [0; 4];
     read(&mut number)?;
     if let Some(first) = Pid::from_raw(i32::from_ne_bytes(number)) {
@@ -118,8 +111,6 @@ fn read_proc(pid: u32, name: &str) -> String {
 
 /// Whether a mask in the status of a process has a signal; none if the process is gone.
 fn has_signal(status: &str, field: &str, signal: Signal) -> Option<bool> {
-    let mask = status
-        .lines()
-        .find_map(|line| u64::from_str_radix(line.strip_prefix(field)?.trim(), 16).ok());
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(field)?.trim(), 16).ok());
     mask.map(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
 }

@@ -8,9 +8,7 @@ use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
-use rustix::thread::{
-    CapabilitySet, capabilities, configure_capability_in_ambient_set, set_capabilities,
-};
+use rustix::thread::{CapabilitySet, capabilities, configure_capability_in_ambient_set, set_capabilities};
 
 use crate::machine::addresses::{INTERFACE_PREFIX, SUBNET, SUBNET_V6};
 use crate::machine::listening::{PEERS, RELAY};
@@ -34,21 +32,14 @@ const ARP_FILTERS: [&str; 3] = ["rp_filter", "arp_filter", "arp_ignore"];
 pub(super) const VISITOR: Ipv4Addr = Ipv4Addr::new(192, 168, 255, 254);
 
 /// The networks in which the other nodes usually are.
-const PRIVATE: [&str; 5] = [
-    "10.0.0.0/8",
-    "172.16.0.0/12",
-    "192.168.0.0/16",
-    "100.64.0.0/10",
-    "198.18.0.0/15",
-];
+const PRIVATE: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "198.18.0.0/15"];
 
 /// Connects the network of a process to the machine's. Returns the commands of `ip` for the inner end.
 pub(super) fn add_veth(pid: u32, network: &Network) -> io::Result<String> {
     let mtu = outgoing_mtu().unwrap_or(MTU_MAX).min(MTU_MAX);
     for number in (pid..pid + TRIES).map(|number| number % PAIRS) {
         let name = format!("{INTERFACE_PREFIX}{number}");
-        let [outer, inner] =
-            [0, 1].map(|end| Ipv4Addr::from_bits(SUBNET.to_bits() + 2 * number + end));
+        let [outer, inner] = [0, 1].map(|end| Ipv4Addr::from_bits(SUBNET.to_bits() + 2 * number + end));
         let [outer_mac, inner_mac] = [0, 1].map(|end| hardware_address(2 * number + end));
         let commands = format!(
             "link add {name} address {outer_mac} mtu {mtu} type veth peer name eth0 address {inner_mac} mtu {mtu} netns {pid}\naddress add {outer}/31 dev {name}\nlink set {name} up\n"
@@ -57,11 +48,7 @@ pub(super) fn add_veth(pid: u32, network: &Network) -> io::Result<String> {
             Err(error) if error.to_string().contains("File exists") => continue,
             added => added?,
         };
-        let inner_v6 = if network
-            .confined
-            .as_ref()
-            .is_some_and(|confined| confined.has_ipv6)
-        {
+        let inner_v6 = if network.confined.as_ref().is_some_and(|confined| confined.has_ipv6) {
             add_ipv6(&name, number)?
         } else {
             // Through a link-local address, the program would bypass its rules. The file is missing without IPv6.
@@ -69,10 +56,7 @@ pub(super) fn add_veth(pid: u32, network: &Network) -> io::Result<String> {
             String::new()
         };
         // This is for direct paths. The rules inside keep the program from the rest of the loopback interface.
-        fs::write(
-            format!("/proc/sys/net/ipv4/conf/{name}/route_localnet"),
-            "1",
-        )?;
+        fs::write(format!("/proc/sys/net/ipv4/conf/{name}/route_localnet"), "1")?;
         return Ok(format!(
             "address add {inner}/31 dev eth0\nlink set eth0 up\nroute add default via {outer}\n{inner_v6}"
         ));
@@ -114,9 +98,7 @@ fn outgoing_mtu() -> io::Result<u32> {
 
 /// Starts `pasta`, which carries the outgoing connections of a process's network without root.
 pub(super) fn start_pasta(pid: u32) -> io::Result<()> {
-    let arguments = format!(
-        "--config-net --quiet --ipv4-only --no-map-gw -t none -u none -T none -U none {pid}"
-    );
+    let arguments = format!("--config-net --quiet --ipv4-only --no-map-gw -t none -u none -T none -U none {pid}");
     run_tool("pasta", &arguments.split(' ').collect::<Vec<_>>(), "").map(drop)
 }
 
@@ -130,18 +112,11 @@ pub(super) fn commands_inside(network: &Network) -> String {
     let (first, last) = network.instance_ports;
     let node = matches!(network.node, IpAddr::V4(_)).then(|| network.node.to_string());
     // 6 is TCP. The name needs `/etc/protocols`, which a minimal Debian lacks.
-    let neighbors = PRIVATE
-        .iter()
-        .copied()
-        .chain(node.as_deref())
-        .map(|to| format!("{to} ipproto 6 dport {first}-{last}"));
+    let neighbors =
+        PRIVATE.iter().copied().chain(node.as_deref()).map(|to| format!("{to} ipproto 6 dport {first}-{last}"));
     // Clouds hand out the machine's credentials at the last address.
-    for target in neighbors.chain([
-        format!("{SUBNET}/16"),
-        "169.254.169.254 ipproto 6 dport 80".to_owned(),
-    ]) {
-        writeln!(commands, "rule add to {target} prohibit")
-            .expect("writing to a String cannot fail");
+    for target in neighbors.chain([format!("{SUBNET}/16"), "169.254.169.254 ipproto 6 dport 80".to_owned()]) {
+        writeln!(commands, "rule add to {target} prohibit").expect("writing to a String cannot fail");
     }
     // The last rule is looked at first.
     let peers = if network.has_veth {
@@ -158,9 +133,7 @@ pub(super) fn configure(commands: &str) -> io::Result<()> {
     allow_ping();
     for interface in fs::read_dir("/proc/sys/net/ipv4/conf")? {
         let settings = interface?.path();
-        ARP_FILTERS
-            .iter()
-            .try_for_each(|name| fs::write(settings.join(name), "0"))?;
+        ARP_FILTERS.iter().try_for_each(|name| fs::write(settings.join(name), "0"))?;
     }
     // Without this, the programs that an ordinary user starts would lose the right.
     let mut sets = capabilities(None)?;
@@ -228,7 +201,8 @@ pub(super) fn set_paths(chain: &str, paths: &[(SocketAddrV4, u16)]) -> io::Resul
     let mut commands = vec![format!("flush chain ip paasmaker {chain}\n")];
     for (from, to) in paths {
         let (address, port) = (from.ip(), from.port());
-        commands.push(format!("add rule ip paasmaker {chain} ip daddr {address} tcp dport {port} dnat to {PEERS}:{to}\n"));
+        commands
+            .push(format!("add rule ip paasmaker {chain} ip daddr {address} tcp dport {port} dnat to {PEERS}:{to}\n"));
     }
     run_tool("nft", &["-f", "-"], &commands.concat()).map(drop)
 }
@@ -251,10 +225,7 @@ mod tests {
             fs::write(file, "2").unwrap();
         }
         configure("").unwrap();
-        assert_eq!(
-            files.map(|file| fs::read_to_string(file).unwrap()),
-            ["0\n"; 2]
-        );
+        assert_eq!(files.map(|file| fs::read_to_string(file).unwrap()), ["0\n"; 2]);
     }
 
     #[test]
@@ -266,7 +237,6 @@ mod tests {
 
         nix::unistd::setgroups(&[]).unwrap();
         nix::unistd::setegid((FIRST_OFFSET + 999).into()).unwrap();
-        Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::ICMPV4))
-            .expect("ping can open its socket");
+        Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::ICMPV4)).expect("ping can open its socket");
     }
 }

@@ -58,24 +58,15 @@ pub(super) fn launch(stored: &StoredSpecification) -> Result<LaunchedProcess, St
     };
     let plan = Plan::new(stored).map_err(describe)?;
     let sandbox = specification.sandbox.as_ref();
-    let prepared = sandbox
-        .map(|sandbox| prepare(sandbox, specification))
-        .transpose()
-        .map(Option::unwrap_or_default);
-    let started =
-        prepared.and_then(|prepared| Ok((start(&plan, specification, &prepared)?, prepared.init)));
+    let prepared = sandbox.map(|sandbox| prepare(sandbox, specification)).transpose().map(Option::unwrap_or_default);
+    let started = prepared.and_then(|prepared| Ok((start(&plan, specification, &prepared)?, prepared.init)));
     let ((record, output), init) = started.map_err(|error| {
         if let Some(sandbox) = sandbox {
             sandbox.clean_up();
         }
         describe(error)
     })?;
-    Ok(LaunchedProcess {
-        record,
-        output,
-        lease,
-        init,
-    })
+    Ok(LaunchedProcess { record, output, lease, init })
 }
 
 /// The parts of a sandbox that exist before its process.
@@ -90,9 +81,7 @@ fn prepare(sandbox: &Sandbox, specification: &Specification) -> io::Result<Names
     let users = super::users::namespace(sandbox)?;
     if sandbox.beside.is_some() {
         // This process ends with process 1 of the instance.
-        return sandbox
-            .join_pid_namespace()
-            .map(|()| Namespaces { init: None, users });
+        return sandbox.join_pid_namespace().map(|()| Namespaces { init: None, users });
     }
     sandbox.limit()?;
     let forwarder = sandbox
@@ -100,10 +89,7 @@ fn prepare(sandbox: &Sandbox, specification: &Specification) -> io::Result<Names
         .as_ref()
         .map(|network| WaitingForwarder::fork(network, &title::of("pm-forwarder", specification)))
         .transpose()?;
-    let init = Some(InitProcess::begin(
-        sandbox,
-        &title::of("pm-keeper", specification),
-    )?);
+    let init = Some(InitProcess::begin(sandbox, &title::of("pm-keeper", specification))?);
     forwarder.map(WaitingForwarder::connect).transpose()?;
     Ok(Namespaces { init, users })
 }
@@ -116,17 +102,12 @@ fn check_lease(specification: &Specification) -> Result<Option<LeaseWatcher>, St
     let lease = LeaseWatcher::begin(lease)
         .map_err(|error| format!("could not read the lease of exclusive instances: {error}"))?;
     lease.map(Some).ok_or_else(|| {
-        "no pacemaker has responded for too long: the exclusive instance may be running on another node"
-            .to_owned()
+        "no pacemaker has responded for too long: the exclusive instance may be running on another node".to_owned()
     })
 }
 
 /// Forks the application's process and waits until it has executed the program.
-fn start(
-    plan: &Plan,
-    specification: &Specification,
-    namespaces: &Namespaces,
-) -> io::Result<(ProcessRecord, OwnedFd)> {
+fn start(plan: &Plan, specification: &Specification, namespaces: &Namespaces) -> io::Result<(ProcessRecord, OwnedFd)> {
     let sandbox = specification.sandbox.as_ref();
     let streams = specification.streams.as_ref();
     let shim = ProcessIdentity::current()?;
@@ -139,10 +120,10 @@ fn start(
         ForkSide::Parent(child) => child,
         ForkSide::Child => {
             let entered = match sandbox {
-                Some(sandbox) => set_up_child(&application_output, streams)
-                    .and_then(|()| sandbox.enter(namespaces.users.as_ref())),
-                None => set_up_child(&application_output, streams)
-                    .and_then(|()| die_with_parent(shim.pid)),
+                Some(sandbox) => {
+                    set_up_child(&application_output, streams).and_then(|()| sandbox.enter(namespaces.users.as_ref()))
+                }
+                None => set_up_child(&application_output, streams).and_then(|()| die_with_parent(shim.pid)),
             };
             let entered = entered.and_then(|()| Ok(rustix::process::chdir(&plan.directory)?));
             let error = match entered {
@@ -150,9 +131,7 @@ fn start(
                 Err(error) => error,
             };
             // If the shim cannot read this, it has died, and this process ends too.
-            File::from(failure_sender)
-                .write_all(error.to_string().as_bytes())
-                .ok();
+            File::from(failure_sender).write_all(error.to_string().as_bytes()).ok();
             fork::end()
         }
     };
@@ -177,14 +156,7 @@ fn start(
         return failed(io::Error::other(reason));
     }
     match ProcessIdentity::of(child.as_raw_nonzero().get().unsigned_abs()) {
-        Ok(application) => Ok((
-            ProcessRecord {
-                shim,
-                application,
-                output_pipe,
-            },
-            output,
-        )),
+        Ok(application) => Ok((ProcessRecord { shim, application, output_pipe }, output)),
         Err(error) => failed(error),
     }
 }
@@ -229,9 +201,7 @@ impl Plan {
         let mut variables = specification.environment.clone();
         variables.extend(specification.secrets.variables.clone());
         let arguments = specification.arguments.iter();
-        let mut arguments: Vec<String> = arguments
-            .flat_map(|argument| fill_argument(argument, &variables))
-            .collect();
+        let mut arguments: Vec<String> = arguments.flat_map(|argument| fill_argument(argument, &variables)).collect();
         let Some(program) = arguments.first().cloned() else {
             let message = "the command is empty";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));

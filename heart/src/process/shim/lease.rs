@@ -27,8 +27,7 @@ use std::time::Duration;
 
 use common::time::Span;
 use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
-    timerfd_settime,
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
 use serde::{Deserialize, Serialize};
 
@@ -68,11 +67,7 @@ impl LeaseFile {
         let file = host::write_in_place().read(true).mode(0o600).open(path)?;
         let boot = boot_bytes()?;
         let until = read(&file, &boot)?;
-        let mut opened = Self {
-            file,
-            boot,
-            until: until.unwrap_or_default(),
-        };
+        let mut opened = Self { file, boot, until: until.unwrap_or_default() };
         if until.is_none() {
             // This allocates the disk space, so that later writes succeed in place even on a full disk.
             opened.write()?;
@@ -116,10 +111,7 @@ impl LeaseWatcher {
         let mut watcher = Self {
             file: File::open(&lease.file)?,
             boot: boot_bytes()?,
-            timer: timerfd_create(
-                TimerfdClockId::Boottime,
-                TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK,
-            )?,
+            timer: timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK)?,
             grace: lease.grace,
             until: BootTime(0),
         };
@@ -141,13 +133,7 @@ impl LeaseWatcher {
             tv_sec: i64::try_from(until.0 / 1000).unwrap_or(i64::MAX),
             tv_nsec: i64::try_from(until.0 % 1000).unwrap_or(0) * 1_000_000,
         };
-        let once = Itimerspec {
-            it_interval: Timespec {
-                tv_sec: 0,
-                tv_nsec: 0,
-            },
-            it_value: end,
-        };
+        let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: end };
         // Setting the timer also clears its last expiry, so it need not be read.
         timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &once)?;
         Ok(true)
@@ -196,14 +182,7 @@ fn encode(boot: &[u8; BOOT_ID_BYTES], until: BootTime) -> [u8; RECORD_BYTES] {
 
 /// `None`: the record is damaged; `Some(None)`: it belongs to another boot.
 fn decode(record: &[u8; RECORD_BYTES], boot: &[u8; BOOT_ID_BYTES]) -> Option<Option<BootTime>> {
-    let number = |range| {
-        Some(u64::from_le_bytes(
-            record
-                .get::<std::ops::Range<usize>>(range)?
-                .try_into()
-                .ok()?,
-        ))
-    };
+    let number = |range| Some(u64::from_le_bytes(record.get::<std::ops::Range<usize>>(range)?.try_into().ok()?));
     if record[..8] != MAGIC || number(32..40)? != checksum(&record[..32]) {
         return None;
     }
@@ -213,9 +192,7 @@ fn decode(record: &[u8; RECORD_BYTES], boot: &[u8; BOOT_ID_BYTES]) -> Option<Opt
 
 /// FNV-1a, which is good enough to detect a partial write.
 fn checksum(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
-        (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
-    })
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// The boot id as bytes.
@@ -261,16 +238,12 @@ mod tests {
     #[test]
     fn expired_or_damaged_lease_is_not_valid() {
         let directory = tempfile::tempdir().unwrap();
-        let lease = Lease {
-            file: directory.path().join("lease"),
-            grace: Span(0),
-        };
+        let lease = Lease { file: directory.path().join("lease"), grace: Span(0) };
         assert!(LeaseWatcher::begin(&lease).is_err(), "there is no file");
         let mut file = LeaseFile::open(&lease.file).unwrap();
         assert!(LeaseWatcher::begin(&lease).unwrap().is_none());
 
-        file.extend(BootTime::now().after(Span::seconds(60)))
-            .unwrap();
+        file.extend(BootTime::now().after(Span::seconds(60))).unwrap();
         let mut watcher = LeaseWatcher::begin(&lease).unwrap().unwrap();
         assert!(watcher.is_valid().unwrap());
 

@@ -11,8 +11,7 @@ mod writer;
 use common::application::LogRetention;
 
 pub use logs::{
-    Chunk, Line, Lines, length, line_start, offset_of_last_lines, read, read_lines, read_rest,
-    segment_path,
+    Chunk, Line, Lines, length, line_start, offset_of_last_lines, read, read_lines, read_rest, segment_path,
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,10 +32,7 @@ impl From<LogRetention> for LogLimits {
     /// The size that holds even without a heart, which enforces both limits for the whole application.
     fn from(retention: LogRetention) -> Self {
         let full = retention.bytes.div_ceil(logs::SEGMENT_BYTES);
-        Self {
-            segment_bytes: logs::SEGMENT_BYTES,
-            segments: u32::try_from(full + 1).unwrap_or(u32::MAX),
-        }
+        Self { segment_bytes: logs::SEGMENT_BYTES, segments: u32::try_from(full + 1).unwrap_or(u32::MAX) }
     }
 }
 
@@ -56,10 +52,7 @@ mod tests {
     fn platform_message_starts_on_a_new_line() {
         let log = tempfile::tempdir().unwrap();
         std::fs::write(segment_path(log.path(), 0), "a\nbc").unwrap();
-        let limits = LogLimits {
-            segment_bytes: 10,
-            segments: 2,
-        };
+        let limits = LogLimits { segment_bytes: 10, segments: 2 };
 
         append_line(log.path(), limits, "one").unwrap();
         append_line(log.path(), limits, "two").unwrap();

@@ -49,9 +49,7 @@ impl WaitingForwarder {
         if response == READY {
             return Ok(());
         }
-        Err(io::Error::other(format!(
-            "could not set up its network: {response}"
-        )))
+        Err(io::Error::other(format!("could not set up its network: {response}")))
     }
 }
 
@@ -62,17 +60,11 @@ fn forward(network: &Network, shim: u32, socket: &UnixStream) -> io::Result<()> 
     die_with_parent(shim)?;
     rustix::thread::set_name(c"pm-forwarder")?;
     // Without the privilege, the score stays ordinary.
-    fs::write(
-        "/proc/self/oom_score_adj",
-        super::supervise::SHIM_OUT_OF_MEMORY_SCORE,
-    )
-    .ok();
+    fs::write("/proc/self/oom_score_adj", super::supervise::SHIM_OUT_OF_MEMORY_SCORE).ok();
     let mut socket = UnixStream::from(rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 0)?);
     socket.read_exact(&mut [0])?;
     let forwarder = set_up(network, shim);
-    let response = forwarder
-        .as_ref()
-        .map_or_else(ToString::to_string, |_| READY.to_owned());
+    let response = forwarder.as_ref().map_or_else(ToString::to_string, |_| READY.to_owned());
     socket.write_all(response.as_bytes())?;
     socket.shutdown(std::net::Shutdown::Both)?;
     forwarder?.run();

@@ -48,11 +48,7 @@ pub fn kill_tree(run_directory: &Path, instance: InstanceId) -> io::Result<()> {
 ///
 /// # Errors
 /// The same as [`kill_tree`].
-pub fn kill_tree_of(
-    run_directory: &Path,
-    instance: InstanceId,
-    process: &ProcessRecord,
-) -> io::Result<()> {
+pub fn kill_tree_of(run_directory: &Path, instance: InstanceId, process: &ProcessRecord) -> io::Result<()> {
     // The record is removed before the specification is replaced. So if it still exists, the marker that was read
     // before it belongs to this run.
     let marker = marker_of(run_directory, instance)?;
@@ -61,10 +57,7 @@ pub fn kill_tree_of(
         _ => None,
     };
     let is_from_this_boot = process.shim.boot_id == boot_id()?;
-    kill_run(
-        Some(process).filter(|_| is_from_this_boot),
-        marker.as_deref(),
-    )
+    kill_run(Some(process).filter(|_| is_from_this_boot), marker.as_deref())
 }
 
 /// Sends a signal to a process, unless it has already exited.
@@ -101,10 +94,7 @@ fn marker_of(run_directory: &Path, instance: InstanceId) -> io::Result<Option<St
     if stored.specification.instance != instance {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
-            format!(
-                "the run belongs to instance {}, not to {instance}",
-                stored.specification.instance
-            ),
+            format!("the run belongs to instance {}, not to {instance}", stored.specification.instance),
         ));
     }
     Ok(Some(stored.marker))
@@ -137,11 +127,8 @@ fn kill_marked(markers: &RunMarkers) -> io::Result<()> {
     loop {
         let mut stopped = BTreeMap::new();
         for _ in 0..SCANS_MAX {
-            let fresh: Vec<(u32, ProcessStat)> = markers
-                .marked()?
-                .into_iter()
-                .filter(|(pid, _)| !stopped.contains_key(pid))
-                .collect();
+            let fresh: Vec<(u32, ProcessStat)> =
+                markers.marked()?.into_iter().filter(|(pid, _)| !stopped.contains_key(pid)).collect();
             if fresh.is_empty() {
                 break;
             }
@@ -179,16 +166,10 @@ struct RunMarkers {
 
 impl RunMarkers {
     fn marked(&self) -> io::Result<Processes> {
-        let mut processes: Processes = all_processes()?
-            .into_iter()
-            .filter(|(_, stat)| !stat.is_dead())
-            .collect();
+        let mut processes: Processes = all_processes()?.into_iter().filter(|(_, stat)| !stat.is_dead()).collect();
         let own_pid = std::process::id();
-        let mut marked: BTreeSet<u32> = processes
-            .keys()
-            .copied()
-            .filter(|pid| self.in_environment(*pid) || self.holds_pipe(*pid))
-            .collect();
+        let mut marked: BTreeSet<u32> =
+            processes.keys().copied().filter(|pid| self.in_environment(*pid) || self.holds_pipe(*pid)).collect();
         if let Some(application) = &self.application {
             marked.extend(session_of(application, &processes, &marked));
         }
@@ -201,11 +182,8 @@ impl RunMarkers {
         let Some(wanted) = &self.variable else {
             return false;
         };
-        fs::read(format!("/proc/{pid}/environ")).is_ok_and(|environment| {
-            environment
-                .split(|byte| *byte == 0)
-                .any(|variable| variable == wanted)
-        })
+        fs::read(format!("/proc/{pid}/environ"))
+            .is_ok_and(|environment| environment.split(|byte| *byte == 0).any(|variable| variable == wanted))
     }
 
     /// Checks only standard output and error, because the application got the pipe there.
@@ -223,24 +201,12 @@ impl RunMarkers {
 ///
 /// The kernel does not reuse a session's number while it has members. It is the recorded session if its leader still
 /// has the recorded identity, or if a member is marked.
-fn session_of(
-    application: &ProcessIdentity,
-    processes: &Processes,
-    marked: &BTreeSet<u32>,
-) -> Vec<u32> {
-    let members: Vec<u32> = processes
-        .iter()
-        .filter(|(_, stat)| stat.session == application.pid)
-        .map(|(pid, _)| *pid)
-        .collect();
-    let is_leader_alive = processes
-        .get(&application.pid)
-        .is_some_and(|stat| stat.start_time_ticks == application.start_time_ticks);
-    if is_leader_alive || members.iter().any(|member| marked.contains(member)) {
-        members
-    } else {
-        Vec::new()
-    }
+fn session_of(application: &ProcessIdentity, processes: &Processes, marked: &BTreeSet<u32>) -> Vec<u32> {
+    let members: Vec<u32> =
+        processes.iter().filter(|(_, stat)| stat.session == application.pid).map(|(pid, _)| *pid).collect();
+    let is_leader_alive =
+        processes.get(&application.pid).is_some_and(|stat| stat.start_time_ticks == application.start_time_ticks);
+    if is_leader_alive || members.iter().any(|member| marked.contains(member)) { members } else { Vec::new() }
 }
 
 fn add_descendants(processes: &Processes, found: &mut BTreeSet<u32>) {

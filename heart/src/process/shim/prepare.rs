@@ -31,13 +31,7 @@ pub(super) fn become_server() -> io::Result<()> {
     rustix::thread::set_no_new_privs(true)?;
     let files = getrlimit(Resource::Nofile);
     let max = files.maximum.unwrap_or(APPLICATION_FILES);
-    setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: Some(max.min(APPLICATION_FILES)),
-            ..files
-        },
-    )?;
+    setrlimit(Resource::Nofile, Rlimit { current: Some(max.min(APPLICATION_FILES)), ..files })?;
     // Containers may forbid this. Then all processes keep the inherited value.
     fs::write("/proc/self/oom_score_adj", APPLICATION_OUT_OF_MEMORY_SCORE).ok();
     // Ctrl-C in a terminal must end the heart first, not this process. This fails only for the leader of a process
@@ -54,10 +48,7 @@ pub(super) fn become_server() -> io::Result<()> {
 /// # Errors
 /// If a system call fails.
 pub(super) fn become_shim() -> io::Result<SignalFd> {
-    let dev_null = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open("/dev/null")?;
+    let dev_null = OpenOptions::new().read(true).write(true).open("/dev/null")?;
     rustix::stdio::dup2_stdin(&dev_null)?;
     fork::reap_manually();
     let events = SigSet::from_iter([
@@ -70,8 +61,5 @@ pub(super) fn become_shim() -> io::Result<SignalFd> {
     rustix::process::setsid()?;
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
     rustix::thread::set_name(c"pm-shim")?;
-    Ok(SignalFd::with_flags(
-        &events,
-        SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC,
-    )?)
+    Ok(SignalFd::with_flags(&events, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?)
 }

@@ -15,24 +15,17 @@ const CONNECTIONS: u32 = 16_384;
 /// The pause after a failure to accept, which usually means that no file descriptors are left.
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 /// The probes of an idle connection. Those of a program end at the relay, so these must find a dead machine.
-const PROBES: TcpKeepalive = TcpKeepalive::new()
-    .with_time(Duration::from_secs(15))
-    .with_interval(Duration::from_secs(5));
+const PROBES: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(5));
 
 /// Runs `handle` for each connection, forever. A failure closes the connection, and its client reports that.
-pub(crate) async fn serve<S, A, Accepted, Handled>(
-    accept: impl Fn() -> Accepted,
-    handle: impl Fn(S) -> Handled,
-) where
+pub(crate) async fn serve<S, A, Accepted, Handled>(accept: impl Fn() -> Accepted, handle: impl Fn(S) -> Handled)
+where
     Accepted: Future<Output = io::Result<(S, A)>>,
     Handled: Future<Output = io::Result<()>> + Send + 'static,
 {
-    let files = getrlimit(Resource::Nofile)
-        .current
-        .and_then(|files| u32::try_from(files).ok());
-    let permits = Arc::new(Semaphore::new(
-        CONNECTIONS.max(files.unwrap_or(0) / 4) as usize
-    ));
+    let files = getrlimit(Resource::Nofile).current.and_then(|files| u32::try_from(files).ok());
+    let permits = Arc::new(Semaphore::new(CONNECTIONS.max(files.unwrap_or(0) / 4) as usize));
     while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((client, _)) = accept().await else {
             host::delay(ACCEPT_DELAY).await;
@@ -73,9 +66,7 @@ fn reset(stream: &mut Stream) {
     if let Stream::Right(link) = stream {
         link.abandon();
     }
-    socket(stream)
-        .set_linger(Some(Duration::ZERO))
-        .unwrap_or_default();
+    socket(stream).set_linger(Some(Duration::ZERO)).unwrap_or_default();
 }
 
 fn socket(stream: &mut Stream) -> SockRef<'_> {
@@ -86,17 +77,9 @@ fn socket(stream: &mut Stream) -> SockRef<'_> {
 }
 
 /// The address to which a client has connected, before a rule of nftables led it here.
-pub(super) fn original_destination(
-    client: &tokio::net::TcpStream,
-) -> io::Result<std::net::SocketAddr> {
+pub(super) fn original_destination(client: &tokio::net::TcpStream) -> io::Result<std::net::SocketAddr> {
     let (socket, local) = (SockRef::from(client), client.local_addr()?);
-    let original = if local.ip().to_canonical().is_ipv4() {
-        socket.original_dst_v4()
-    } else {
-        socket.original_dst_v6()
-    };
-    Ok(original
-        .ok()
-        .and_then(|address| address.as_socket())
-        .unwrap_or(local))
+    let original =
+        if local.ip().to_canonical().is_ipv4() { socket.original_dst_v4() } else { socket.original_dst_v6() };
+    Ok(original.ok().and_then(|address| address.as_socket()).unwrap_or(local))
 }

@@ -35,10 +35,7 @@ impl Secrets {
         let mut secrets = Self::default();
         let secret_names = names.iter().map(String::as_str);
         // The program is searched in the `PATH` before secrets are available.
-        for name in secret_names
-            .filter(|name| *name != "PATH")
-            .chain(PLATFORM_SECRETS)
-        {
+        for name in secret_names.filter(|name| *name != "PATH").chain(PLATFORM_SECRETS) {
             let Some(value) = environment.remove(name) else {
                 continue;
             };
@@ -77,14 +74,10 @@ mod tests {
     #[test]
     fn secrets_are_removed_from_the_environment_and_passed_on_intact() {
         let services = r#"{"db":{"password":"wxyz1234","host":"db.example.com"}}"#;
-        let mut environment: BTreeMap<String, String> = [
-            ("API_KEY", "sesame opens"),
-            ("HOST", "localhost"),
-            ("PM_SERVICES", services),
-            ("HOME", "/app"),
-        ]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .into();
+        let mut environment: BTreeMap<String, String> =
+            [("API_KEY", "sesame opens"), ("HOST", "localhost"), ("PM_SERVICES", services), ("HOME", "/app")]
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into();
 
         let names = ["API_KEY", "HOST", "GONE"].map(str::to_owned).into();
         let secrets = Secrets::part(&mut environment, &names);

@@ -56,22 +56,14 @@ fn receive(control: BorrowedFd<'_>) -> io::Result<Option<(LaunchRequest, File)>>
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let received = rustix::io::retry_on_intr(|| {
         let mut buffers = [IoSliceMut::new(&mut message)];
-        recvmsg(
-            control,
-            &mut buffers,
-            &mut ancillary,
-            RecvFlags::CMSG_CLOEXEC,
-        )
+        recvmsg(control, &mut buffers, &mut ancillary, RecvFlags::CMSG_CLOEXEC)
     })?;
     let mut descriptors = ancillary.drain().flat_map(|message| match message {
         RecvAncillaryMessage::ScmRights(descriptors) => descriptors.collect(),
         _ => Vec::new(),
     });
     let (answer, secrets) = (descriptors.next(), descriptors.next());
-    let Some(mut request) = message
-        .get(..received.bytes)
-        .and_then(LaunchRequest::decode)
-    else {
+    let Some(mut request) = message.get(..received.bytes).and_then(LaunchRequest::decode) else {
         return Ok(None);
     };
     if let Some(secrets) = secrets {

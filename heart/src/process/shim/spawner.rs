@@ -18,8 +18,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{
-    AddressFamily, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType,
-    sendmsg, socketpair,
+    AddressFamily, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType, sendmsg, socketpair,
 };
 use rustix::pipe::{PipeFlags, pipe_with};
 
@@ -77,12 +76,7 @@ pub enum SpawnError {
 impl Spawner {
     /// A spawner that executes `shim_program` with `arguments`, which must run [`super::main`].
     pub fn new(shim_program: PathBuf, arguments: Vec<OsString>) -> Self {
-        Self {
-            program: File::open(&shim_program).ok(),
-            shim_program,
-            arguments,
-            server: Mutex::new(None),
-        }
+        Self { program: File::open(&shim_program).ok(), shim_program, arguments, server: Mutex::new(None) }
     }
 
     /// Starts a shim for a run whose specification has been written to an absolute path.
@@ -115,22 +109,14 @@ impl Spawner {
         }
         let started = self
             .execute_server()
-            .map_err(|source| SpawnError::Execute {
-                program: self.shim_program.clone(),
-                source,
-            })?;
+            .map_err(|source| SpawnError::Execute { program: self.shim_program.clone(), source })?;
         let control = Arc::clone(&started.control);
         *server = Some(started);
         Ok(control)
     }
 
     fn execute_server(&self) -> io::Result<Server> {
-        let (control, server_end) = socketpair(
-            AddressFamily::UNIX,
-            SocketType::SEQPACKET,
-            SocketFlags::CLOEXEC,
-            None,
-        )?;
+        let (control, server_end) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
         set_socket_timeout(&control, Timeout::Send, Some(TIMEOUT))?;
         let program = self.program.as_ref().map_or_else(
             || self.shim_program.clone(),
@@ -146,19 +132,13 @@ impl Spawner {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
-        Ok(Server {
-            control: Arc::new(control),
-            process,
-        })
+        Ok(Server { control: Arc::new(control), process })
     }
 
     /// Drops the server behind `control`, unless another thread has already done so.
     fn discard(&self, control: &Arc<OwnedFd>) {
         let mut server = self.lock();
-        if server
-            .as_ref()
-            .is_some_and(|server| Arc::ptr_eq(&server.control, control))
-        {
+        if server.as_ref().is_some_and(|server| Arc::ptr_eq(&server.control, control)) {
             *server = None;
         }
     }
@@ -179,12 +159,8 @@ impl Drop for Server {
 }
 
 /// Requests a start, and waits for the result; `None` if server or shim ended without a response.
-fn request_start(
-    control: &OwnedFd,
-    request: &LaunchRequest,
-) -> Result<Option<Started>, SpawnError> {
-    let (answer, answer_sender) =
-        pipe_with(PipeFlags::CLOEXEC).map_err(|errno| SpawnError::Ask(errno.into()))?;
+fn request_start(control: &OwnedFd, request: &LaunchRequest) -> Result<Option<Started>, SpawnError> {
+    let (answer, answer_sender) = pipe_with(PipeFlags::CLOEXEC).map_err(|errno| SpawnError::Ask(errno.into()))?;
     if !send(control, request, &answer_sender)? {
         return Ok(None);
     }
@@ -208,9 +184,7 @@ fn send(control: &OwnedFd, order: &LaunchRequest, answer: &OwnedFd) -> Result<bo
     ancillary.push(SendAncillaryMessage::ScmRights(&descriptors));
     let message = order.message();
     let request = [IoSlice::new(&message)];
-    let sent = rustix::io::retry_on_intr(|| {
-        sendmsg(control, &request, &mut ancillary, SendFlags::NOSIGNAL)
-    });
+    let sent = rustix::io::retry_on_intr(|| sendmsg(control, &request, &mut ancillary, SendFlags::NOSIGNAL));
     match sent {
         Ok(_) => Ok(true),
         Err(Errno::PIPE | Errno::CONNRESET) => Ok(false),

@@ -103,11 +103,7 @@ impl Specification {
         let sandbox = self.sandbox.as_ref()?;
         let all = Directories::new(sandbox.heart.clone()).all_data();
         let volumes = sandbox.image.iter().flat_map(|image| &image.volumes);
-        let paths = sandbox
-            .mounts
-            .iter()
-            .map(|mount| &mount.outside)
-            .chain(volumes.map(|volume| &volume.store));
+        let paths = sandbox.mounts.iter().map(|mount| &mount.outside).chain(volumes.map(|volume| &volume.store));
         let mut paths = paths.flat_map(|path| path.ancestors());
         paths.find(|path| path.parent() == Some(&all))
     }

@@ -47,8 +47,7 @@ impl LaunchRequest {
 
     /// True if the run was canceled or replaced by another. An unreadable specification proves neither.
     pub(super) fn is_cancelled(&self) -> bool {
-        self.specification()
-            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        self.specification().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     }
 
     /// Reads the specification of the run.

@@ -41,11 +41,7 @@ pub(super) const SHIM_OUT_OF_MEMORY_SCORE: &str = "-900";
 ///
 /// # Errors
 /// If no record could be written. Nothing is running then.
-pub(super) fn run(
-    request: &LaunchRequest,
-    streams: Option<Streams>,
-    answer: File,
-) -> io::Result<()> {
+pub(super) fn run(request: &LaunchRequest, streams: Option<Streams>, answer: File) -> io::Result<()> {
     let (signals, mut stored) = match set_up(request) {
         Ok(begun) => begun,
         Err(message) => return reply(answer, &Started::Failed { message }),
@@ -58,14 +54,9 @@ pub(super) fn run(
     let launched = match launched {
         Ok(launched) => launched,
         Err(message) => {
-            let failure = Ending::LaunchFailed {
-                message: message.clone(),
-            };
-            let written = if request.is_cancelled() {
-                Ok(())
-            } else {
-                exit_record(failure, false, 0).write(run_directory)
-            };
+            let failure = Ending::LaunchFailed { message: message.clone() };
+            let written =
+                if request.is_cancelled() { Ok(()) } else { exit_record(failure, false, 0).write(run_directory) };
             return reply(answer, &Started::Failed { message }).and(written);
         }
     };
@@ -91,11 +82,9 @@ pub(super) fn run(
 
 /// Sets up the process as a shim, and reads what to run. An error is a sentence for the user.
 fn set_up(request: &LaunchRequest) -> Result<(SignalFd, StoredSpecification), String> {
-    let signals = prepare::become_shim()
-        .map_err(|error| format!("could not set up the application's supervisor: {error}"))?;
-    let stored = request
-        .specification()
-        .map_err(|error| format!("could not read the specification: {error}"))?;
+    let signals =
+        prepare::become_shim().map_err(|error| format!("could not set up the application's supervisor: {error}"))?;
+    let stored = request.specification().map_err(|error| format!("could not read the specification: {error}"))?;
     Ok((signals, stored))
 }
 
@@ -144,19 +133,12 @@ impl<'a> Supervision<'a> {
         launched: LaunchedProcess,
         signals: SignalFd,
     ) -> io::Result<Self> {
-        let LaunchedProcess {
-            record,
-            output,
-            lease,
-            init,
-        } = launched;
+        let LaunchedProcess { record, output, lease, init } = launched;
         let application = i32::try_from(record.application.pid).ok();
         Ok(Self {
             request,
             specification,
-            application: application
-                .and_then(Pid::from_raw)
-                .ok_or(io::ErrorKind::InvalidData)?,
+            application: application.and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidData)?,
             record,
             is_recorded: false,
             is_cancelled: false,
@@ -195,22 +177,15 @@ impl<'a> Supervision<'a> {
         loop {
             self.reap();
             if self.is_cancelled {
-                return Ending::Signalled {
-                    signal: Signal::KILL.as_raw(),
-                };
+                return Ending::Signalled { signal: Signal::KILL.as_raw() };
             }
             if let Some(ending) = &self.ending
                 && !(self.deadline.is_some() && self.is_group_alive())
             {
                 return ending.clone();
             }
-            if self
-                .deadline
-                .is_some_and(|deadline| deadline <= Instant::now())
-            {
-                return Ending::Signalled {
-                    signal: Signal::KILL.as_raw(),
-                };
+            if self.deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+                return Ending::Signalled { signal: Signal::KILL.as_raw() };
             }
             self.handle_events();
         }
@@ -250,16 +225,11 @@ impl<'a> Supervision<'a> {
         };
         let polls_output = output.is_some();
         // Missing descriptors are replaced by one that is polled anyway.
-        let mut events = [
-            signals.clone(),
-            lease.unwrap_or_else(|| signals.clone()),
-            output.unwrap_or(signals),
-        ];
+        let mut events = [signals.clone(), lease.unwrap_or_else(|| signals.clone()), output.unwrap_or(signals)];
         if poll(&mut events, wake.as_ref()).is_err() {
             return;
         }
-        let [is_signalled, is_lease_due, is_readable] =
-            events.each_ref().map(|event| !event.revents().is_empty());
+        let [is_signalled, is_lease_due, is_readable] = events.each_ref().map(|event| !event.revents().is_empty());
         let has_output = is_readable && polls_output;
         if is_signalled {
             self.handle_signals();
@@ -283,13 +253,8 @@ impl<'a> Supervision<'a> {
     fn begin_stop(&mut self) {
         let specification = &self.specification;
         let signal = stop_signal(specification.stop_signal);
-        let is_init = specification
-            .sandbox
-            .as_ref()
-            .is_some_and(Sandbox::runs_init);
-        let grace = if signal == Signal::KILL
-            || is_init && init::ignores_signal(self.record.application.pid, signal)
-        {
+        let is_init = specification.sandbox.as_ref().is_some_and(Sandbox::runs_init);
+        let grace = if signal == Signal::KILL || is_init && init::ignores_signal(self.record.application.pid, signal) {
             Duration::ZERO
         } else {
             specification.grace.duration()
@@ -341,8 +306,7 @@ impl<'a> Supervision<'a> {
             None => {
                 let specification = &self.specification;
                 let writer = Writer::open(&specification.log_directory, specification.log_limits)?;
-                self.writer
-                    .insert(writer.masking(&specification.secrets.masked))
+                self.writer.insert(writer.masking(&specification.secrets.masked))
             }
         };
         writer.read_from(output.as_fd())
@@ -414,9 +378,7 @@ fn exit_record(ending: Ending, stop_requested: bool, output_lost: u64) -> ExitRe
 fn ending_of(status: ExitStatus) -> Ending {
     match (status.code(), status.signal()) {
         (Some(code), _) => Ending::Exited { code },
-        (None, signal) => Ending::Signalled {
-            signal: signal.unwrap_or_default(),
-        },
+        (None, signal) => Ending::Signalled { signal: signal.unwrap_or_default() },
     }
 }
 
@@ -435,8 +397,5 @@ fn stop_signal(signal: StopSignal) -> Signal {
 
 /// The remaining time, rounded up so that `poll` does not return too early.
 fn timespec(duration: Duration) -> Timespec {
-    Timespec::try_from(duration).unwrap_or(Timespec {
-        tv_sec: i64::MAX,
-        tv_nsec: 0,
-    })
+    Timespec::try_from(duration).unwrap_or(Timespec { tv_sec: i64::MAX, tv_nsec: 0 })
 }

@@ -10,9 +10,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
-use rustix::process::{
-    Pid, PidfdFlags, Signal, getpid, getsid, pidfd_open, pidfd_send_signal, setpriority_process,
-};
+use rustix::process::{Pid, PidfdFlags, Signal, getpid, getsid, pidfd_open, pidfd_send_signal, setpriority_process};
 
 use crate::machine::processes::{ProcessStat, children, sleep};
 

@@ -61,27 +61,16 @@ pub(super) fn run(heart: PathBuf) -> io::Result<()> {
     let dialer = Dialer::for_role(&heart);
     dialer.tls()?;
     let mesh = watch::Sender::new(dialer.mesh().ok_or(io::ErrorKind::NotFound)?);
-    let tunnel = Arc::new(Tunnel {
-        heart,
-        dialer,
-        mesh,
-        replaced: CancellationToken::new(),
-    });
+    let tunnel = Arc::new(Tunnel { heart, dialer, mesh, replaced: CancellationToken::new() });
     // The instances behind it need at least as much processor time.
     let threads = std::thread::available_parallelism()?.get().div_ceil(2);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(threads)
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
     runtime.block_on(runtime.spawn(tunnel.serve(listener)))?
 }
 
 impl Tunnel {
     async fn serve(self: Arc<Self>, listener: std::net::TcpListener) -> io::Result<()> {
-        let (listener, mut replaced) = (
-            TcpListener::from_std(listener)?,
-            signal(SignalKind::terminate())?,
-        );
+        let (listener, mut replaced) = (TcpListener::from_std(listener)?, signal(SignalKind::terminate())?);
         let connections = TaskTracker::new();
         let handle = |client| connections.track_future(Arc::clone(&self).handle(client));
         tokio::select! {
@@ -116,9 +105,7 @@ impl Tunnel {
 
     fn refresh(&self) -> Arc<Mesh> {
         self.mesh.send_if_modified(|known| {
-            self.dialer
-                .mesh()
-                .is_some_and(|new| !Arc::ptr_eq(&std::mem::replace(known, new), known))
+            self.dialer.mesh().is_some_and(|new| !Arc::ptr_eq(&std::mem::replace(known, new), known))
         });
         Arc::clone(&self.mesh.borrow())
     }
@@ -135,11 +122,7 @@ impl Tunnel {
     async fn encrypt(&self, client: TcpStream) -> io::Result<()> {
         let wanted = relay::original_destination(&client)?;
         let server = timeout(CONNECT_TIMEOUT, self.dialer.connect_encrypted(wanted)).await;
-        relay::join(
-            Stream::Left(client),
-            server.map_err(io::Error::from).flatten(),
-        )
-        .await
+        relay::join(Stream::Left(client), server.map_err(io::Error::from).flatten()).await
     }
 
     /// Serves the requests of another node, for as long as that is a member of the cluster.
@@ -150,8 +133,7 @@ impl Tunnel {
         self.refresh();
         let serving = async {
             let mut link = Box::new(link);
-            let mut request =
-                timeout(HANDSHAKE_TIMEOUT, TunnelRequest::receive(&mut link)).await??;
+            let mut request = timeout(HANDSHAKE_TIMEOUT, TunnelRequest::receive(&mut link)).await??;
             while let Some(free) = self.answer(request, link, (node, here)).await? {
                 link = free;
                 // The client closes an idle link first, unless its machine has died.
@@ -191,8 +173,7 @@ impl Tunnel {
             }
         };
         let ports = mesh.ports_of(self.dialer.tls()?.identity().node);
-        if to.inner_port.is_none() && !ports.is_some_and(|ports| ports.leads_to(to.address.port()))
-        {
+        if to.inner_port.is_none() && !ports.is_some_and(|ports| ports.leads_to(to.address.port())) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
         to.address.set_ip(here);
@@ -241,16 +222,10 @@ impl HeldRules {
             return Ok(());
         }
         // Another change within the same tick of the clock would have the same time.
-        self.loaded =
-            Some(changed).filter(|time| !time.elapsed().is_ok_and(|age| age < POLL_INTERVAL / 10));
+        self.loaded = Some(changed).filter(|time| !time.elapsed().is_ok_and(|age| age < POLL_INTERVAL / 10));
         let table = format!("table inet paasmaker-held-{}", nft.id().unwrap_or_default());
-        let line = format!(
-            "{table} {{ flags owner; }}; delete {table}; {table} {{ flags owner; include \"./*.nft\"; }}\n"
-        );
-        nft.stdin
-            .as_mut()
-            .ok_or(io::ErrorKind::BrokenPipe)?
-            .write_all(line.as_bytes())
-            .await
+        let line =
+            format!("{table} {{ flags owner; }}; delete {table}; {table} {{ flags owner; include \"./*.nft\"; }}\n");
+        nft.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(line.as_bytes()).await
     }
 }

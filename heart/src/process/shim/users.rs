@@ -4,20 +4,14 @@ use std::fs::File;
 use std::io;
 
 use nix::sched::{CloneFlags, unshare};
-use rustix::process::{
-    Signal, WaitOptions, getpid, kill_process, set_parent_process_death_signal, waitpid,
-};
+use rustix::process::{Signal, WaitOptions, getpid, kill_process, set_parent_process_death_signal, waitpid};
 
 use super::fork::{self, ForkSide};
 use crate::sandbox::Sandbox;
 
 /// The namespace; none if the sandbox has no range of users on the node.
 pub(super) fn namespace(sandbox: &Sandbox) -> io::Result<Option<File>> {
-    let Some(range) = sandbox
-        .users
-        .as_ref()
-        .filter(|range| range.on_node.is_some())
-    else {
+    let Some(range) = sandbox.users.as_ref().filter(|range| range.on_node.is_some()) else {
         return Ok(None);
     };
     let open = |pid: u32| File::open(format!("/proc/{pid}/ns/user")).map(Some);
@@ -26,17 +20,13 @@ pub(super) fn namespace(sandbox: &Sandbox) -> io::Result<Option<File>> {
     }
     // Only a process outside of a namespace can give it a range, so a child creates it, and stops.
     let ForkSide::Parent(child) = fork::fork()? else {
-        if unshare(CloneFlags::CLONE_NEWUSER).is_ok()
-            && set_parent_process_death_signal(Some(Signal::KILL)).is_ok()
-        {
+        if unshare(CloneFlags::CLONE_NEWUSER).is_ok() && set_parent_process_death_signal(Some(Signal::KILL)).is_ok() {
             kill_process(getpid(), Signal::STOP).ok();
         }
         fork::end()
     };
     if !waitpid(Some(child), WaitOptions::UNTRACED)?.is_some_and(|(_, status)| status.stopped()) {
-        return Err(io::Error::other(
-            "could not create a user namespace: check the sysctl user.max_user_namespaces",
-        ));
+        return Err(io::Error::other("could not create a user namespace: check the sysctl user.max_user_namespaces"));
     }
     let pid = child.as_raw_nonzero().get().unsigned_abs();
     let namespace = range.map(pid).and_then(|()| open(pid));

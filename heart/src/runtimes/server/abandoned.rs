@@ -16,14 +16,8 @@ const CLOSE_WAIT: u8 = 0x08;
 pub(super) fn end(port: &str) -> io::Result<()> {
     let server: u16 = port.parse().map_err(io::Error::other)?;
     let sockets = tcp_sockets(TCP_TABLES[0])?.chain(tcp_sockets(TCP_TABLES[1])?);
-    for closed in
-        sockets.filter(|socket| socket.local.port() == server && socket.state == CLOSE_WAIT)
-    {
-        let client = format!(
-            "{}:{}",
-            closed.remote.ip().to_canonical(),
-            closed.remote.port()
-        );
+    for closed in sockets.filter(|socket| socket.local.port() == server && socket.state == CLOSE_WAIT) {
+        let client = format!("{}:{}", closed.remote.ip().to_canonical(), closed.remote.port());
         run(Command::new("mariadb")
             .args(["--no-defaults", "--host=127.0.0.1", "--port", port, "--user", ADMINISTRATOR, "--execute"])
             .arg(format!(

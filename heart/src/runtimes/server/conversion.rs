@@ -78,9 +78,7 @@ pub(super) fn convert(settings: &ServerSettings, copy: &Path, to: u32) -> io::Re
     // `pg_upgrade` copies the locale, or needs the same one: data before version 15 has the default.
     run(&mut initdb(&new.program, copy, settings)?).map_err(|error| {
         let reason = errors_in(&error.to_string());
-        reason.map_or(error, |reason| {
-            io::Error::other(format!("initdb failed: {reason}"))
-        })
+        reason.map_or(error, |reason| io::Error::other(format!("initdb failed: {reason}")))
     })?;
     new.upgrade_from(&old)?;
     new.while_running(|| {
@@ -102,12 +100,7 @@ pub(super) fn convert(settings: &ServerSettings, copy: &Path, to: u32) -> io::Re
 
 impl<'a> Installation<'a> {
     fn new(settings: &'a ServerSettings, data: &'a Path, major: u32) -> io::Result<Self> {
-        Ok(Self {
-            settings,
-            program: program_for(major)?,
-            major,
-            data,
-        })
+        Ok(Self { settings, program: program_for(major)?, major, data })
     }
 
     fn command(&self, name: &str) -> Command {
@@ -129,10 +122,7 @@ impl<'a> Installation<'a> {
             command.arg("--pgdata").arg(self.data);
             run(command.arg("--log").arg(&log)).map_err(|error| {
                 let reason = errors_in_log(&log).unwrap_or_else(|| error.to_string());
-                io::Error::other(format!(
-                    "PostgreSQL {} did not {verb}: {reason}",
-                    self.major
-                ))
+                io::Error::other(format!("PostgreSQL {} did not {verb}: {reason}", self.major))
             })
         };
         pg_ctl("start")?;
@@ -248,11 +238,7 @@ fn errors_in_log(log: &Path) -> Option<String> {
 
 /// The errors in the output of a server, if it has any.
 fn errors_in(text: &str) -> Option<String> {
-    let is_error = |line: &&str| {
-        ["ERROR", "FATAL", "PANIC"]
-            .iter()
-            .any(|word| line.contains(word))
-    };
+    let is_error = |line: &&str| ["ERROR", "FATAL", "PANIC"].iter().any(|word| line.contains(word));
     Some(quote(text.lines().filter(is_error))).filter(|errors| !errors.is_empty())
 }
 

@@ -32,9 +32,7 @@ pub(super) struct ServerAccess<'a> {
 
 pub(super) fn run(arguments: &[String]) -> io::Result<()> {
     let [host, port, database] = arguments else {
-        return Err(io::Error::other(
-            "`pm server dump` is started by the leader: HOST PORT DATABASE",
-        ));
+        return Err(io::Error::other("`pm server dump` is started by the leader: HOST PORT DATABASE"));
     };
     let settings = ServerSettings::from_environment(PathBuf::new(), 0, true)?;
     let access = ServerAccess {
@@ -51,34 +49,14 @@ impl ServerAccess<'_> {
     /// Runs a statement outside of the application's database, and returns its rows.
     pub(super) fn query(&self, statement: &str) -> io::Result<String> {
         let output = Command::new(self.program.with_file_name("psql"))
-            .args([
-                "--no-psqlrc",
-                "--no-align",
-                "--tuples-only",
-                "--no-password",
-                "--dbname=postgres",
-            ])
-            .args([
-                "--host",
-                self.host,
-                "--port",
-                self.port,
-                "--username",
-                ADMINISTRATOR,
-                "--command",
-                statement,
-            ])
-            .envs([
-                ("PGPASSWORD", self.password.reveal()),
-                ("PGOPTIONS", OPTIONS),
-            ])
+            .args(["--no-psqlrc", "--no-align", "--tuples-only", "--no-password", "--dbname=postgres"])
+            .args(["--host", self.host, "--port", self.port, "--username", ADMINISTRATOR, "--command", statement])
+            .envs([("PGPASSWORD", self.password.reveal()), ("PGOPTIONS", OPTIONS)])
             .current_dir(self.directory)
             .stdin(Stdio::null())
             .output()?;
         if !output.status.success() {
-            return Err(io::Error::other(
-                String::from_utf8_lossy(&output.stderr).trim(),
-            ));
+            return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim()));
         }
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }

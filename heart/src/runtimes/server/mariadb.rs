@@ -46,11 +46,7 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     );
     let mut command = Command::new(program);
     command.stdin(input(&account)?);
-    command.args([
-        "--no-defaults",
-        "--init-file=/dev/stdin",
-        "--skip-name-resolve",
-    ]);
+    command.args(["--no-defaults", "--init-file=/dev/stdin", "--skip-name-resolve"]);
     command.args(["--character-set-server=utf8mb4", "--max-connections=200"]);
     // MariaDB's maximum: large values that were stored in pieces must fit into one packet when a backup is restored.
     command.arg("--max-allowed-packet=1G");
@@ -62,10 +58,7 @@ fn command(settings: &ServerSettings) -> io::Result<Command> {
     command.args([
         format!("--datadir={}", data.display()),
         format!("--port={}", settings.port),
-        format!(
-            "--bind-address={}",
-            if settings.is_local { "127.0.0.1" } else { "*" }
-        ),
+        format!("--bind-address={}", if settings.is_local { "127.0.0.1" } else { "*" }),
         // Relative to the data directory, because the path of a socket must be short.
         "--socket=socket".to_owned(),
         format!("--innodb-buffer-pool-size={}", settings.memory),

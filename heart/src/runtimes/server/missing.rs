@@ -37,12 +37,8 @@ pub(crate) fn watch_programs(
             let assignment: Option<Arc<Assignment>> = assignments.borrow().clone();
             let directories = directories.clone();
             let checked = host::spawn_blocking(move || {
-                let all = assignment
-                    .as_ref()
-                    .map_or(&[][..], |assignment| &assignment.instances);
-                let missing = all
-                    .iter()
-                    .filter_map(|instance| check(instance, all, &directories, &mut known));
+                let all = assignment.as_ref().map_or(&[][..], |assignment| &assignment.instances);
+                let missing = all.iter().filter_map(|instance| check(instance, all, &directories, &mut known));
                 let missing: Vec<MissingProgram> = missing.collect();
                 (missing, known)
             });
@@ -71,13 +67,10 @@ fn check(
     let data = directories.data(server).join(instance.directories.first()?);
     // Only PostgreSQL has such a directory, once it has started. The other servers run in any version.
     let major = postgres::major_of_data(&data.join(postgres::LIVE)).ok();
-    let releases = all
-        .iter()
-        .filter(|other| other.subject.application_id == server);
+    let releases = all.iter().filter(|other| other.subject.application_id == server);
     let mut toolchains = releases.flat_map(|release| release.runtime.toolchains());
-    if toolchains.any(|toolchain| {
-        major.is_none_or(|major| range::numbers(&toolchain.version).first() == Some(&major))
-    }) {
+    if toolchains.any(|toolchain| major.is_none_or(|major| range::numbers(&toolchain.version).first() == Some(&major)))
+    {
         return None;
     }
     let has_program = |installed: &[Installed]| {

@@ -21,11 +21,7 @@ pub(super) const POSTGRES: ServerKind = ServerKind {
     runtime: "paasmaker.server.postgres",
     programs: Language {
         program: "postgres",
-        install_roots: &[
-            "/usr/lib/postgresql/*/bin",
-            "/usr/*/bin",
-            ".local/share/mise/installs/postgres/*/bin",
-        ],
+        install_roots: &["/usr/lib/postgresql/*/bin", "/usr/*/bin", ".local/share/mise/installs/postgres/*/bin"],
         is_incomplete: |program| !program.with_file_name("initdb").exists(),
         ..Language::DEFAULT
     },
@@ -42,12 +38,8 @@ const VERSION_MAX_BYTES: u64 = 16;
 const ACCESS: &str = "host all all all scram-sha-256\nhost replication all all scram-sha-256\n";
 /// Logs statements and waits for locks that take a second. The supervisor removes values from the text of statements,
 /// which it recognizes by their English labels.
-const SLOW_LOG: [&str; 4] = [
-    "log_min_duration_statement=1s",
-    "log_lock_waits=on",
-    "log_parameter_max_length=0",
-    "lc_messages=C",
-];
+const SLOW_LOG: [&str; 4] =
+    ["log_min_duration_statement=1s", "log_lock_waits=on", "log_parameter_max_length=0", "lc_messages=C"];
 /// Records the cost of queries. Other statements are left out, because they keep their values, such as passwords.
 const STATISTICS: [&str; 3] = [
     "shared_preload_libraries=pg_stat_statements",
@@ -61,9 +53,7 @@ pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
     let created = settings.directory(LIVE, |data| {
         // The agent's list of programs may be older than the last `apt-get`.
         let major = env::var(MAJOR_VARIABLE).unwrap_or_default();
-        let own = toolchains()?
-            .into_iter()
-            .find(|found| found.version.major().to_string() == major);
+        let own = toolchains()?.into_iter().find(|found| found.version.major().to_string() == major);
         let chosen = own.map_or_else(newest, Ok)?;
         let mut init = initdb(&chosen.program, data, settings)?;
         if has_icu(&chosen) {
@@ -75,12 +65,7 @@ pub(super) fn create_data(settings: &ServerSettings) -> io::Result<()> {
 }
 
 /// The command that starts the server on some addresses, with the settings in a file in addition to ours.
-pub(super) fn command(
-    server: &ServerSettings,
-    addresses: &str,
-    port: u16,
-    file: &Path,
-) -> io::Result<Command> {
+pub(super) fn command(server: &ServerSettings, addresses: &str, port: u16, file: &Path) -> io::Result<Command> {
     let data = server.data.join(LIVE);
     let major = major_of_data(&data)?;
     let program = program_for(major)?;
@@ -105,11 +90,7 @@ pub(super) fn command(
         "random_page_cost=1.1".to_owned(),
     ];
     let mut command = Command::new(program);
-    command
-        .arg("-D")
-        .arg(&data)
-        .env_remove(PASSWORD)
-        .env_remove("PM_SERVICES");
+    command.arg("-D").arg(&data).env_remove(PASSWORD).env_remove("PM_SERVICES");
     for setting in settings.into_iter().chain(tls).chain(diagnostics) {
         command.arg("-c").arg(setting);
     }
@@ -150,11 +131,7 @@ fn tls_settings(program: &Path, directory: &Path) -> io::Result<Vec<String>> {
 }
 
 /// The command that creates a data directory.
-pub(super) fn initdb(
-    program: &Path,
-    data: &Path,
-    settings: &ServerSettings,
-) -> io::Result<Command> {
+pub(super) fn initdb(program: &Path, data: &Path, settings: &ServerSettings) -> io::Result<Command> {
     let mut init = Command::new(program.with_file_name("initdb"));
     init.arg("--pgdata").arg(data);
     init.args(["--username", ADMINISTRATOR, "--encoding=UTF8"]);
@@ -182,18 +159,9 @@ pub(crate) fn icu_version(runtime: &str, installed: &[Installed]) -> Option<Stri
     const HEAD_BYTES: u64 = 2 << 20;
     let newest = installed.last().filter(|_| runtime == POSTGRES.runtime)?;
     let mut head = Vec::new();
-    File::open(&newest.program)
-        .ok()?
-        .take(HEAD_BYTES)
-        .read_to_end(&mut head)
-        .ok()?;
-    let version = head
-        .split(|byte| *byte == 0)
-        .find_map(|name| name.strip_prefix(LIBRARY.as_bytes()));
-    Some(format!(
-        "{ICU_PREFIX}{}",
-        String::from_utf8_lossy(version.unwrap_or(b"none"))
-    ))
+    File::open(&newest.program).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
+    let version = head.split(|byte| *byte == 0).find_map(|name| name.strip_prefix(LIBRARY.as_bytes()));
+    Some(format!("{ICU_PREFIX}{}", String::from_utf8_lossy(version.unwrap_or(b"none"))))
 }
 
 /// A fact about how a program was built; empty if it is unknown.
@@ -232,9 +200,7 @@ pub(super) fn newest() -> io::Result<Installed> {
 /// The newest program that can copy data, which works for any older version.
 pub(super) fn base_backup_program() -> io::Result<PathBuf> {
     let all = installed()?.into_iter().chain(toolchains()?);
-    let chosen = all
-        .max_by_key(|found| found.version.major())
-        .map_or_else(newest, Ok)?;
+    let chosen = all.max_by_key(|found| found.version.major()).map_or_else(newest, Ok)?;
     Ok(chosen.program.with_file_name("pg_basebackup"))
 }
 
@@ -257,10 +223,7 @@ fn versions_in(is_searched: fn(&PathBuf) -> bool) -> io::Result<Vec<Installed>> 
 /// The program for data of a major version, because newer programs cannot read older data. A toolchain takes precedence,
 /// so that the node's packages never change the build of a server that has one.
 pub(super) fn program_for(major: u32) -> io::Result<PathBuf> {
-    let find = |all: Vec<Installed>| {
-        all.into_iter()
-            .rfind(|installed| installed.version.major() == major)
-    };
+    let find = |all: Vec<Installed>| all.into_iter().rfind(|installed| installed.version.major() == major);
     if let Some(own) = find(toolchains()?) {
         return Ok(own.program);
     }

@@ -129,10 +129,7 @@ mod tests {
 
         assert!(first.starts_with("user default on #11507a0e"), "{first}");
         assert_eq!(with_administrator(&first, &password), first);
-        assert!(
-            updated.starts_with("user default on #aa ~* &* +@all #11507a0e"),
-            "{updated}"
-        );
+        assert!(updated.starts_with("user default on #aa ~* &* +@all #11507a0e"), "{updated}");
         assert!(updated.ends_with("\nuser other off\n"), "{updated}");
     }
 }

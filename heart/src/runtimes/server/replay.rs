@@ -70,9 +70,7 @@ fn unpack(data: &Path) -> io::Result<()> {
         let part: FilePart = serde_json::from_str(&line)?;
         let mut names = Path::new(&part.path).components();
         if !names.all(|name| matches!(name, Component::Normal(_))) {
-            return Err(io::Error::other(
-                "it names a file outside the data directory",
-            ));
+            return Err(io::Error::other("it names a file outside the data directory"));
         }
         let path = data.join(&part.path);
         if part.path.ends_with('/') {
@@ -92,12 +90,9 @@ fn unpack(data: &Path) -> io::Result<()> {
 /// The timeline of the last primary. PostgreSQL's own search would stop at one of which nothing was archived.
 fn newest_timeline(data: &Path) -> io::Result<String> {
     let files = fs::read_dir(data.join("pg_wal"))?.flatten();
-    let timelines = files.filter_map(|file| {
-        u32::from_str_radix(file.file_name().to_str()?.strip_suffix(".history")?, 16).ok()
-    });
-    Ok(timelines
-        .max()
-        .map_or_else(|| "current".to_owned(), |timeline| timeline.to_string()))
+    let timelines =
+        files.filter_map(|file| u32::from_str_radix(file.file_name().to_str()?.strip_suffix(".history")?, 16).ok());
+    Ok(timelines.max().map_or_else(|| "current".to_owned(), |timeline| timeline.to_string()))
 }
 
 fn check_space(data: &Path) -> io::Result<()> {
@@ -119,11 +114,7 @@ impl TemporaryServer {
         fs::write(data.join("recovery.signal"), "")?;
         fs::write(data.join("pg_hba.conf"), "local all all trust\n")?;
         let target = match position::of_time(&program, &data, time)? {
-            Some(position) => format!(
-                "recovery_target_lsn={:X}/{:X}",
-                position >> 32,
-                position & 0xFFFF_FFFF
-            ),
+            Some(position) => format!("recovery_target_lsn={:X}/{:X}", position >> 32, position & 0xFFFF_FFFF),
             // The server reads its settings before it knows the names of time zones.
             None => format!("recovery_target_time={}", time.replace('Z', "+00")),
         };
@@ -134,20 +125,12 @@ impl TemporaryServer {
         ];
         let mut command = Command::new(&program);
         command.arg("-D").arg(&data);
-        for setting in SETTINGS
-            .iter()
-            .copied()
-            .chain(overrides.iter().map(String::as_str))
-        {
+        for setting in SETTINGS.iter().copied().chain(overrides.iter().map(String::as_str)) {
             command.args(["-c", setting]);
         }
         command.stdin(Stdio::null()).stdout(Stdio::null());
         let process = command.stderr(File::create(data.join("log"))?).spawn()?;
-        Ok(Self {
-            process,
-            program,
-            data,
-        })
+        Ok(Self { process, program, data })
     }
 
     /// Waits until the server has reached the time. It exits if the log is damaged or ends before that.
@@ -164,17 +147,9 @@ impl TemporaryServer {
         let log = fs::read(self.data.join("log"))?;
         let log = String::from_utf8_lossy(&log);
         let mut lines = log.lines();
-        let fatal = lines.find_map(|line| {
-            line.strip_prefix("FATAL:")
-                .or_else(|| line.strip_prefix("PANIC:"))
-        });
-        let reason = fatal
-            .or_else(|| log.lines().next_back())
-            .unwrap_or_default();
-        Err(io::Error::other(format!(
-            "PostgreSQL stopped: {}",
-            reason.trim()
-        )))
+        let fatal = lines.find_map(|line| line.strip_prefix("FATAL:").or_else(|| line.strip_prefix("PANIC:")));
+        let reason = fatal.or_else(|| log.lines().next_back()).unwrap_or_default();
+        Err(io::Error::other(format!("PostgreSQL stopped: {}", reason.trim())))
     }
 
     fn dump(&self, database: &str) -> io::Result<()> {
@@ -186,9 +161,7 @@ impl TemporaryServer {
             password: &Secret::new(String::new()),
         };
         // A drop first marks its database as invalid, with a limit of -2, and no rollback undoes that.
-        access.query(
-            "UPDATE pg_database SET datconnlimit = greatest(datconnlimit, -1), datallowconn = true",
-        )?;
+        access.query("UPDATE pg_database SET datconnlimit = greatest(datconnlimit, -1), datallowconn = true")?;
         access.dump(database)
     }
 

@@ -66,11 +66,7 @@ async fn supervise(member: &Arc<Member>) -> io::Result<()> {
     served = direct::serve(member, &mut postgres) => served?,
     };
     let mut gate = std::pin::pin!(async {
-        if had_clients {
-            gate::serve(member).await
-        } else {
-            gate::serve_when_ready(member).await
-        }
+        if had_clients { gate::serve(member).await } else { gate::serve_when_ready(member).await }
     });
     host::spawn(disk::watch(Arc::clone(member)));
     loop {

@@ -57,9 +57,7 @@ fn check(data: &Path, requested: Option<u32>) -> io::Result<()> {
         // The server has already started with the new minor release.
         Some(to) if to == from => return writeln!(io::stdout(), "{from} {to}"),
         Some(to) if to < from => {
-            return Err(io::Error::other(format!(
-                "its data needs PostgreSQL {from} or later"
-            )));
+            return Err(io::Error::other(format!("its data needs PostgreSQL {from} or later")));
         }
         Some(to) => program_for(to).map(|_| to)?,
         None => newest()?.version.major(),

@@ -16,9 +16,7 @@ const PROCESS_BYTES_MAX: u64 = 1 << 20;
 impl Groups {
     /// The groups above all instances, and above all builds and commands.
     fn parents(&self) -> [Group; 2] {
-        [&self.serving, &self.background].map(|places| Group {
-            places: places.clone(),
-        })
+        [&self.serving, &self.background].map(|places| Group { places: places.clone() })
     }
 
     /// Limits both groups to less than the machine has. The agent watches their sum (`instances::memory`).
@@ -51,29 +49,14 @@ impl Group {
             return 0;
         };
         let statistics = fs::read_to_string(path.join("memory.stat")).unwrap_or_default();
-        let sum = |names: &[&str]| {
-            names
-                .iter()
-                .map(|name| field(&statistics, name))
-                .sum::<u64>()
-        };
+        let sum = |names: &[&str]| names.iter().map(|name| field(&statistics, name)).sum::<u64>();
         if version(&self.places) == 2 {
-            return sum(&[
-                "anon",
-                "shmem",
-                "kernel_stack",
-                "pagetables",
-                "slab_unreclaimable",
-                "sock",
-            ]);
+            return sum(&["anon", "shmem", "kernel_stack", "pagetables", "slab_unreclaimable", "sock"]);
         }
         let usage = number(&path.join("memory.usage_in_bytes")).unwrap_or(0);
         let of_kernel = usage.saturating_sub(sum(&["total_rss", "total_cache"]));
-        let processes = self
-            .path("pids")
-            .and_then(|path| number(&path.join("pids.current")));
-        sum(&["total_rss", "total_shmem"])
-            + of_kernel.min(processes.unwrap_or(0) * PROCESS_BYTES_MAX)
+        let processes = self.path("pids").and_then(|path| number(&path.join("pids.current")));
+        sum(&["total_rss", "total_shmem"]) + of_kernel.min(processes.unwrap_or(0) * PROCESS_BYTES_MAX)
     }
 
     /// The swap space that the group's processes use.
@@ -81,12 +64,7 @@ impl Group {
         let Some(path) = self.path("memory") else {
             return 0;
         };
-        let of_version_1 = || {
-            field(
-                &fs::read_to_string(path.join("memory.stat")).unwrap_or_default(),
-                "total_swap",
-            )
-        };
+        let of_version_1 = || field(&fs::read_to_string(path.join("memory.stat")).unwrap_or_default(), "total_swap");
         number(&path.join("memory.swap.current")).unwrap_or_else(of_version_1)
     }
 
@@ -94,10 +72,7 @@ impl Group {
     pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
         let path = self.path("memory").ok_or(io::ErrorKind::NotFound)?;
         let members = fs::read_to_string(path.join("cgroup.procs"))?;
-        for pid in members
-            .lines()
-            .filter_map(|line| Pid::from_raw(line.parse().ok()?))
-        {
+        for pid in members.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)) {
             // It may have ended meanwhile.
             kill_process(pid, signal).ok();
         }

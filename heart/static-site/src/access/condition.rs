@@ -69,9 +69,7 @@ impl Condition {
 
     /// Whether the visitor meets the condition; none if unknown.
     pub(super) fn is_met(&self, request: &AccessRequest<'_>) -> Option<bool> {
-        let Visitor {
-            address, method, ..
-        } = request.visitor;
+        let Visitor { address, method, .. } = request.visitor;
         match self {
             Self::Everyone => Some(true),
             Self::Nobody => Some(false),
@@ -79,9 +77,8 @@ impl Condition {
             Self::SameMachine => Some(address.to_canonical().is_loopback()),
             Self::Method(names) => Some(names.iter().any(|name| name == method.as_str())),
             Self::Variable(names) => {
-                let mut are_set = names
-                    .iter()
-                    .map(|name| variables::is_set(&request.variables, name, &request.visitor));
+                let mut are_set =
+                    names.iter().map(|name| variables::is_set(&request.variables, name, &request.visitor));
                 are_set.try_fold(false, |any, is_set| Some(any || is_set?))
             }
             Self::Unknown => None,
@@ -185,22 +182,10 @@ mod tests {
 
     #[test]
     fn every_apache_address_format_is_parsed() {
-        for text in [
-            "10.1",
-            "10.1.",
-            "10.1.0.0/16",
-            "10.1.0.0/255.255.0.0",
-            "::ffff:10.1.0.0/112",
-        ] {
+        for text in ["10.1", "10.1.", "10.1.0.0/16", "10.1.0.0/255.255.0.0", "::ffff:10.1.0.0/112"] {
             assert_eq!(network(text).unwrap().to_string(), "10.1.0.0/16", "{text}");
         }
-        for text in [
-            "example.com",
-            "10.1.0.0/255.0.255.0",
-            "1.2.3.4.5",
-            "",
-            "300",
-        ] {
+        for text in ["example.com", "10.1.0.0/255.0.255.0", "1.2.3.4.5", "", "300"] {
             assert_eq!(network(text), None, "{text}");
         }
     }

@@ -76,16 +76,8 @@ pub(super) enum Methods {
 
 impl Methods {
     pub(super) fn include(&self, method: &Method) -> bool {
-        let method = if method == Method::HEAD {
-            &Method::GET
-        } else {
-            method
-        };
-        let has = |names: &[String]| {
-            names
-                .iter()
-                .any(|name| name.eq_ignore_ascii_case(method.as_str()))
-        };
+        let method = if method == Method::HEAD { &Method::GET } else { method };
+        let has = |names: &[String]| names.iter().any(|name| name.eq_ignore_ascii_case(method.as_str()));
         match self {
             Self::All => true,
             Self::Only(names) => has(names),
@@ -105,10 +97,7 @@ impl Htaccess {
         }
         if let Some(open) = reader.open.last() {
             let missing = format!("missing </{}>", open.name);
-            reader
-                .parsed
-                .unsupported
-                .push((text.lines().count(), missing));
+            reader.parsed.unsupported.push((text.lines().count(), missing));
             reader.refuse_all();
         }
         reader.parsed
@@ -150,19 +139,8 @@ struct Context {
 
 impl Default for Reader {
     fn default() -> Self {
-        let parsed = Htaccess {
-            sections: vec![Section::default()],
-            ..Htaccess::default()
-        };
-        Self {
-            parsed,
-            open: Vec::new(),
-            context: Context {
-                section: 0,
-                methods: Methods::All,
-                counts: Some(true),
-            },
-        }
+        let parsed = Htaccess { sections: vec![Section::default()], ..Htaccess::default() };
+        Self { parsed, open: Vec::new(), context: Context { section: 0, methods: Methods::All, counts: Some(true) } }
     }
 }
 
@@ -203,10 +181,7 @@ impl Reader {
                 is_supported = files.is_some();
                 condition = is_supported.then_some(true);
                 inner.section = self.parsed.sections.len();
-                self.parsed.sections.push(Section {
-                    files,
-                    statements: Vec::new(),
-                });
+                self.parsed.sections.push(Section { files, statements: Vec::new() });
             }
             "limit" => inner.methods = Methods::Only(args.to_vec()),
             "limitexcept" => inner.methods = Methods::Except(args.to_vec()),
@@ -271,28 +246,20 @@ impl Reader {
             }
             ("order", args) => match args.concat().to_ascii_lowercase().as_str() {
                 "deny,allow" => self.add_directive(Directive::Order(AccessOrder::AllowLast)),
-                "allow,deny" | "mutual-failure" => {
-                    self.add_directive(Directive::Order(AccessOrder::DenyLast))
-                }
+                "allow,deny" | "mutual-failure" => self.add_directive(Directive::Order(AccessOrder::DenyLast)),
                 _ => self.refuse(),
             },
-            ("satisfy", [arg]) => self.add_directive(Directive::Satisfy {
-                any: arg.eq_ignore_ascii_case("any"),
-            }),
+            ("satisfy", [arg]) => self.add_directive(Directive::Satisfy { any: arg.eq_ignore_ascii_case("any") }),
             ("setenvif" | "setenvifnocase" | "browsermatch" | "browsermatchnocase", args) => {
                 let variable = Variable::parse(name, args);
                 let is_supported = variable.is_some();
                 self.parsed.variables.extend(variable);
                 is_supported || self.refuse()
             }
-            (name, args) if name.starts_with("rewrite") => {
-                self.parsed.rewrites.read(name, args) || self.refuse()
-            }
+            (name, args) if name.starts_with("rewrite") => self.parsed.rewrites.read(name, args) || self.refuse(),
             ("redirect" | "redirectmatch", [status, address, ..]) if is_refusal(status) => {
                 let refused = match name {
-                    "redirect" => {
-                        pattern::regex(&format!("^{}(/|$)", fancy_regex::escape(address)))
-                    }
+                    "redirect" => pattern::regex(&format!("^{}(/|$)", fancy_regex::escape(address))),
                     _ => pattern::regex(address),
                 };
                 let is_supported = refused.is_some();
@@ -305,9 +272,7 @@ impl Reader {
                 self.disable_scripts()
             }
             // Applications use this in directories for uploads.
-            ("sethandler", [handler]) if !handler.to_ascii_lowercase().contains("php") => {
-                self.disable_scripts()
-            }
+            ("sethandler", [handler]) if !handler.to_ascii_lowercase().contains("php") => self.disable_scripts(),
             ("authmerging", [arg]) if arg.eq_ignore_ascii_case("off") => true,
             ("allow" | "deny" | "satisfy" | "authmerging", _) => self.refuse(),
             _ => true,
@@ -344,10 +309,7 @@ impl Reader {
             false if grants => return false,
             false => Directive::Refuse,
         };
-        let statement = Statement {
-            methods: self.context.methods.clone(),
-            directive,
-        };
+        let statement = Statement { methods: self.context.methods.clone(), directive };
         if let Some(section) = self.parsed.sections.get_mut(self.context.section) {
             section.statements.push(statement);
         }
@@ -365,10 +327,7 @@ impl Reader {
         if self.context.section == 0 {
             self.parsed.sections.push(Section {
                 files: pattern::regex(r"(?i)\.php"),
-                statements: vec![Statement {
-                    methods: Methods::All,
-                    directive: Directive::Refuse,
-                }],
+                statements: vec![Statement { methods: Methods::All, directive: Directive::Refuse }],
             });
         }
         true
@@ -376,10 +335,7 @@ impl Reader {
 
     fn refuse_all(&mut self) {
         if let Some(section) = self.parsed.sections.first_mut() {
-            section.statements.push(Statement {
-                methods: Methods::All,
-                directive: Directive::Refuse,
-            });
+            section.statements.push(Statement { methods: Methods::All, directive: Directive::Refuse });
         }
     }
 }
@@ -393,23 +349,13 @@ fn is_refusal(status: &str) -> bool {
 /// Assumes that every module is loaded. So a condition on the absence of a module is false if its directives are
 /// evaluated here, and otherwise unknown (`None`).
 fn has_module(args: &[String]) -> Option<bool> {
-    const EVALUATED: [&str; 7] = [
-        "authz_core",
-        "authz_host",
-        "access_compat",
-        "version",
-        "setenvif",
-        "rewrite",
-        "alias",
-    ];
+    const EVALUATED: [&str; 7] =
+        ["authz_core", "authz_host", "access_compat", "version", "setenvif", "rewrite", "alias"];
     let name = args.first()?;
     let Some(negated) = name.strip_prefix('!') else {
         return Some(true);
     };
-    EVALUATED
-        .iter()
-        .any(|module| negated.contains(module))
-        .then_some(false)
+    EVALUATED.iter().any(|module| negated.contains(module)).then_some(false)
 }
 
 /// Compares the version of Apache; none if this is not a comparison.

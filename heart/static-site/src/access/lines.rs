@@ -15,12 +15,8 @@ pub(super) fn lines(text: &str) -> Vec<(usize, String)> {
         }
         is_continued = continues;
     }
-    let lines = lines
-        .into_iter()
-        .map(|(number, line)| (number, line.trim().to_owned()));
-    lines
-        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
-        .collect()
+    let lines = lines.into_iter().map(|(number, line)| (number, line.trim().to_owned()));
+    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect()
 }
 
 /// Splits a line into words. Quotation marks and backslashes protect spaces. Other backslashes stay, because patterns
@@ -31,10 +27,7 @@ pub(super) fn split_words(line: &str) -> Vec<String> {
     while let Some(first) = rest.chars().next() {
         let quote = Some(first).filter(|first| matches!(first, '"' | '\''));
         let mut word = String::new();
-        let mut characters = rest
-            .char_indices()
-            .skip(usize::from(quote.is_some()))
-            .peekable();
+        let mut characters = rest.char_indices().skip(usize::from(quote.is_some())).peekable();
         let mut end = rest.len();
         while let Some((index, character)) = characters.next() {
             let next = characters.peek().map(|(_, next)| *next);
@@ -64,14 +57,8 @@ mod tests {
     fn word_splitting_preserves_quoted_spaces_and_patterns() {
         for (line, found) in [
             (r#"Files  "a b.txt""#, vec!["Files", "a b.txt"]),
-            (
-                r#"FilesMatch "\.(db|\"x)$""#,
-                vec!["FilesMatch", r#"\.(db|"x)$"#],
-            ),
-            (
-                r"RewriteCond a ^GET\ /x b",
-                vec!["RewriteCond", "a", r"^GET\ /x", "b"],
-            ),
+            (r#"FilesMatch "\.(db|\"x)$""#, vec!["FilesMatch", r#"\.(db|"x)$"#]),
+            (r"RewriteCond a ^GET\ /x b", vec!["RewriteCond", "a", r"^GET\ /x", "b"]),
             ("a ''", vec!["a", ""]),
             ("", vec![]),
         ] {

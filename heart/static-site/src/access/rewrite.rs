@@ -70,9 +70,7 @@ pub(super) fn evaluate<'a>(
     request: &Request<'_>,
 ) -> RewriteOutcome {
     let innermost = all.rev().find(|(_, rewrites)| rewrites.is_present);
-    innermost.map_or(RewriteOutcome::Served, |(directory, rewrites)| {
-        rewrites.evaluate(directory, request)
-    })
+    innermost.map_or(RewriteOutcome::Served, |(directory, rewrites)| rewrites.evaluate(directory, request))
 }
 
 impl Rewrites {
@@ -81,11 +79,7 @@ impl Rewrites {
         self.is_present = true;
         let flags = args.get(2).map(|flags| flags.to_ascii_lowercase());
         let flags = flags.unwrap_or_default();
-        let flags: Vec<&str> = flags
-            .trim_matches(['[', ']'])
-            .split(',')
-            .map(str::trim)
-            .collect();
+        let flags: Vec<&str> = flags.trim_matches(['[', ']']).split(',').map(str::trim).collect();
         match (directive, args) {
             ("rewriteengine", [state, ..]) => self.is_enabled = state.eq_ignore_ascii_case("on"),
             ("rewritecond", [text, test, ..]) => {
@@ -142,8 +136,8 @@ impl Rule {
             found.map(|(_, value)| value)
         };
         let status = value(["r", "redirect"]);
-        let is_refused = has(&["f", "forbidden", "g", "gone"])
-            || status.is_some_and(|status| status.starts_with(['4', '5']));
+        let is_refused =
+            has(&["f", "forbidden", "g", "gone"]) || status.is_some_and(|status| status.starts_with(['4', '5']));
         let is_redirect = status.is_some() || has(&["r", "redirect"]) || target.contains("://");
         let skips = value(["s", "skip"]).and_then(|number| number.parse().ok());
         Some(Self {
@@ -181,10 +175,7 @@ impl Pattern {
         };
         let ignores_case = flags.iter().any(|flag| matches!(*flag, "nc" | "nocase"));
         let case = if ignores_case { "(?i)" } else { "" };
-        Some(Self {
-            regex: pattern::regex(&format!("{case}{text}"))?,
-            is_negated,
-        })
+        Some(Self { regex: pattern::regex(&format!("{case}{text}"))?, is_negated })
     }
 
     /// The groups of a match; none if the rule does not apply. If matching takes too long, the rule applies.
@@ -196,9 +187,7 @@ impl Pattern {
             None => self.is_negated.then(Vec::new),
             Some(_) if self.is_negated => None,
             Some(found) => {
-                let groups = found
-                    .iter()
-                    .map(|group| group.map_or("", |group| group.as_str()));
+                let groups = found.iter().map(|group| group.map_or("", |group| group.as_str()));
                 Some(groups.map(str::to_owned).collect())
             }
         }

@@ -13,12 +13,8 @@ fn gets(name: &str, texts: &[&str]) -> bool {
 
 fn allows_with(method: &Method, name: &str, texts: &[&str]) -> bool {
     let headers = HeaderMap::from_iter([(USER_AGENT, "BadBot/1".parse().unwrap())]);
-    let visitor = Visitor {
-        address: "10.1.2.3".parse().unwrap(),
-        method,
-        uri: &Uri::from_static("/x"),
-        headers: &headers,
-    };
+    let visitor =
+        Visitor { address: "10.1.2.3".parse().unwrap(), method, uri: &Uri::from_static("/x"), headers: &headers };
     let all: Vec<_> = texts.iter().map(|text| Htaccess::parse(text)).collect();
     admits(&all.iter(), name, visitor)
 }
@@ -91,18 +87,12 @@ fn unsupported_condition_denies_access_and_is_reported() {
     for (text, line) in [
         ("AuthType Basic\nRequire valid-user", 2),
         ("Require host example.com", 1),
-        (
-            "<RequireAll>\nRequire all granted\nRequire not host example.com\n</RequireAll>",
-            3,
-        ),
+        ("<RequireAll>\nRequire all granted\nRequire not host example.com\n</RequireAll>", 3),
         ("<RequireNone>\nRequire host example.com\n</RequireNone>", 2),
         ("Order allow,deny\nAllow from all\nDeny from example.com", 3),
         ("<If \"%{HTTP_HOST} == 'a'\">\nRequire all denied\n</If>", 2),
         ("<IfDefine LIVE>\nDeny from all\n</IfDefine>", 2),
-        (
-            "Require all denied\n<If \"true\">\nRequire all granted\n</If>",
-            3,
-        ),
+        ("Require all denied\n<If \"true\">\nRequire all granted\n</If>", 3),
         ("<FilesMatch \"(\">\nRequire all denied\n</FilesMatch>", 1),
         ("<Files a.css>\nRequire all granted", 2),
         ("Require all granted\n</Files>", 2),
@@ -123,10 +113,7 @@ fn scripts_do_not_run_where_php_is_turned_off() {
         "<IfModule mod_php7.c>\nphp_flag engine off\n</IfModule>",
         "SetHandler none\n<Files *>\nSetHandler none\n</Files>",
     ] {
-        assert!(
-            !gets("upload.php", &[text]) && gets("a.png", &[text]),
-            "{text}"
-        );
+        assert!(!gets("upload.php", &[text]) && gets("a.png", &[text]), "{text}");
     }
     let text = "SetHandler application/x-httpd-php82\nphp_flag engine on";
     assert!(gets("index.php", &[text]));
@@ -138,10 +125,7 @@ fn clients_are_filtered_by_environment_variables() {
     assert!(gets("a", &[&format!("{text}Deny from env=bad")]));
     assert!(!gets("a", &[&format!("{text}Deny from env=near")]));
     assert!(!gets("a", &["BrowserMatch ^Bad bad\nRequire env good"]));
-    assert!(gets(
-        "a",
-        &["BrowserMatch ^Bad bad", "Require env good bad"]
-    ));
+    assert!(gets("a", &["BrowserMatch ^Bad bad", "Require env good bad"]));
 }
 
 /// Whether a site with this top-level `.htaccess` serves a file for a request.
@@ -173,29 +157,14 @@ fn serves(text: &str, path: &str, uri: &str) -> bool {
 
 #[test]
 fn files_that_rewrite_rules_protect_are_not_served() {
-    let front = "RewriteCond %{REQUEST_FILENAME} !-f\nRewriteCond %{REQUEST_FILENAME} !-d\nRewriteRule ^ index.php [L]\n";
+    let front =
+        "RewriteCond %{REQUEST_FILENAME} !-f\nRewriteCond %{REQUEST_FILENAME} !-d\nRewriteRule ^ index.php [L]\n";
     for (rules, hidden, public) in [
         // Rules of Grav, Pico, Bludit, Nextcloud, October, Drupal and Kirby.
-        (
-            "RewriteRule ^(user|vendor)/(.*)\\.(md|yaml)$ error [F]",
-            "user/me.yaml",
-            "user/a.css",
-        ),
-        (
-            "RewriteRule ^(config|vendor)(/|$) index.php [L]",
-            "config/a.yml",
-            "themes/a.css",
-        ),
-        (
-            "RewriteRule ^data/.*$ - [R=404,L]",
-            "data/a.json",
-            "a/data/a.json",
-        ),
-        (
-            "RewriteRule ^(?:\\.(?!well-known)|db_).* - [R=404,L]",
-            "db_a",
-            "a",
-        ),
+        ("RewriteRule ^(user|vendor)/(.*)\\.(md|yaml)$ error [F]", "user/me.yaml", "user/a.css"),
+        ("RewriteRule ^(config|vendor)(/|$) index.php [L]", "config/a.yml", "themes/a.css"),
+        ("RewriteRule ^data/.*$ - [R=404,L]", "data/a.json", "a/data/a.json"),
+        ("RewriteRule ^(?:\\.(?!well-known)|db_).* - [R=404,L]", "db_a", "a"),
         (
             "RewriteCond %{REQUEST_FILENAME} -f\nRewriteCond %{REQUEST_URI} !\\.css\nRewriteRule ^ index.php [L,NC]",
             "storage/a.sqlite",
@@ -206,25 +175,12 @@ fn files_that_rewrite_rules_protect_are_not_served() {
             "lib/a.php",
             "core/a.php",
         ),
-        (
-            "RewriteRule !^lib/ - [S=1]\nRewriteRule \\.txt$ - [F]",
-            "lib/a.txt",
-            "a.txt",
-        ),
-        (
-            "RewriteRule ^files/(.*)$ /download.php?file=$1 [L]",
-            "files/a.pdf",
-            "a.pdf",
-        ),
-        (
-            "RedirectMatch 403 ^/(backup|data)/",
-            "backup/a",
-            "a/backup/a",
-        ),
+        ("RewriteRule !^lib/ - [S=1]\nRewriteRule \\.txt$ - [F]", "lib/a.txt", "a.txt"),
+        ("RewriteRule ^files/(.*)$ /download.php?file=$1 [L]", "files/a.pdf", "a.pdf"),
+        ("RedirectMatch 403 ^/(backup|data)/", "backup/a", "a/backup/a"),
         ("Redirect gone /old", "old/a", "older/a"),
     ] {
-        let text =
-            format!("<IfModule mod_rewrite.c>\nRewriteEngine on\n{rules}\n{front}</IfModule>");
+        let text = format!("<IfModule mod_rewrite.c>\nRewriteEngine on\n{rules}\n{front}</IfModule>");
         assert!(!serves(&text, hidden, &format!("/{hidden}")), "{rules}");
         assert!(serves(&text, public, &format!("/{public}")), "{rules}");
         assert!(serves(&text, "index.php", "/shop/7"), "{rules}");

@@ -32,11 +32,7 @@ impl Variable {
             Some((name, _)) => name.to_owned(),
             None => name.clone(),
         });
-        Some(Self {
-            attribute: attribute.to_ascii_lowercase(),
-            pattern: pattern?,
-            names: names.collect(),
-        })
+        Some(Self { attribute: attribute.to_ascii_lowercase(), pattern: pattern?, names: names.collect() })
     }
 
     fn matches(&self, visitor: &Visitor<'_>) -> Option<bool> {
@@ -61,10 +57,7 @@ pub(super) fn is_set(all: &[&Variable], name: &str, visitor: &Visitor<'_>) -> Op
     let mut is_set = false;
     for variable in all {
         let sets = variable.names.iter().any(|set| set == name);
-        let removes = variable
-            .names
-            .iter()
-            .any(|set| set.strip_prefix('!') == Some(name));
+        let removes = variable.names.iter().any(|set| set.strip_prefix('!') == Some(name));
         if (sets || removes) && variable.matches(visitor)? {
             is_set = sets;
         }

@@ -167,9 +167,7 @@ async fn next(source: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8
             ResponsePart::Complaint(text) => {
                 let mut log = io::stderr();
                 // If the log cannot be written, pages are still served.
-                log.write_all(&text)
-                    .and_then(|()| log.write_all(b"\n"))
-                    .ok();
+                log.write_all(&text).and_then(|()| log.write_all(b"\n")).ok();
             }
         }
     }
@@ -249,8 +247,7 @@ mod tests {
         assert_eq!(head_length(b"A: 1\n\nbody"), Some(6));
         assert_eq!(head_length(b"A: 1\r\n"), None);
 
-        let response =
-            parse_head(b"Status: 404 Not Found\r\nSet-Cookie: a\r\nSet-Cookie: b\r\n\r\n");
+        let response = parse_head(b"Status: 404 Not Found\r\nSet-Cookie: a\r\nSet-Cookie: b\r\n\r\n");
         let response = response.unwrap();
 
         assert_eq!(response.status(), StatusCode::NOT_FOUND);

@@ -51,10 +51,7 @@ impl Pool {
         DirBuilder::new().mode(0o700).create(&directory)?;
         let configuration = directory.join("php-fpm.conf");
         let version = Command::new(fpm).args(["-n", "-v"]).output().await?;
-        fs::write(
-            &configuration,
-            settings(&directory, &String::from_utf8_lossy(&version.stdout)),
-        )?;
+        fs::write(&configuration, settings(&directory, &String::from_utf8_lossy(&version.stdout)))?;
         let mut command = Command::new(fpm);
         command.args(["--nodaemonize", "--force-stderr", "--fpm-config"]);
         command.arg(&configuration);
@@ -79,10 +76,7 @@ impl Pool {
         self.directory.join("php.sock")
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "there is no event for another program starting to listen"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "there is no event for another program starting to listen")]
     async fn wait_until_listening(&mut self) -> io::Result<()> {
         let deadline = Instant::now() + START_LIMIT;
         while UnixStream::connect(self.socket()).await.is_err() {
@@ -90,10 +84,7 @@ impl Pool {
                 return Err(io::Error::other(format!("it ended with {status}")));
             }
             if Instant::now() > deadline {
-                return Err(io::Error::new(
-                    io::ErrorKind::TimedOut,
-                    "it does not accept requests",
-                ));
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "it does not accept requests"));
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -133,13 +124,9 @@ fn uses_short_tags(directory: &Path, depth: u8) -> bool {
     let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.any(|entry| {
         let path = entry.path();
-        let is_script = path
-            .extension()
-            .is_some_and(|ending| SCRIPTS.iter().any(|known| ending == *known));
+        let is_script = path.extension().is_some_and(|ending| SCRIPTS.iter().any(|known| ending == *known));
         match entry.file_type() {
-            Ok(kind) if kind.is_dir() => {
-                depth > 1 && !path.ends_with("vendor") && uses_short_tags(&path, depth - 1)
-            }
+            Ok(kind) if kind.is_dir() => depth > 1 && !path.ends_with("vendor") && uses_short_tags(&path, depth - 1),
             Ok(kind) if kind.is_file() && is_script => {
                 fs::read(path).is_ok_and(|bytes| has_short_tag(&String::from_utf8_lossy(&bytes)))
             }
@@ -155,9 +142,8 @@ fn has_short_tag(text: &str) -> bool {
     });
     after_marks.any(|rest| {
         let word = rest.get(..3).unwrap_or_default().to_ascii_lowercase();
-        let begins_code = rest.starts_with(|first: char| {
-            first.is_ascii_alphabetic() || first.is_whitespace() || "$/#}@".contains(first)
-        });
+        let begins_code = rest
+            .starts_with(|first: char| first.is_ascii_alphabetic() || first.is_whitespace() || "$/#}@".contains(first));
         begins_code && word != "php" && word != "xml"
     })
 }
@@ -168,21 +154,11 @@ fn is_root() -> bool {
 
 /// The configuration for the `php-fpm` that has printed this `version`.
 fn settings(directory: &Path, version: &str) -> String {
-    let is_old = ["PHP 5.", "PHP 7.0.", "PHP 7.1.", "PHP 7.2."]
-        .iter()
-        .any(|old| version.starts_with(old));
-    let (limit, plain) = if is_old {
-        ("", "")
-    } else {
-        ("log_limit = 65536\n", "decorate_workers_output = no\n")
-    };
+    let is_old = ["PHP 5.", "PHP 7.0.", "PHP 7.1.", "PHP 7.2."].iter().any(|old| version.starts_with(old));
+    let (limit, plain) = if is_old { ("", "") } else { ("log_limit = 65536\n", "decorate_workers_output = no\n") };
     let processes = std::env::var("WEB_CONCURRENCY").ok();
     let processes = processes.and_then(|number| number.parse().ok());
-    let user = if is_root() {
-        "user = root\ngroup = root\n"
-    } else {
-        ""
-    };
+    let user = if is_root() { "user = root\ngroup = root\n" } else { "" };
     format!(
         "[global]\nerror_log = {}/log\n{limit}process_control_timeout = 1h\nlog_level = warning\n[pages]\n{user}listen = {}/php.sock\npm = ondemand\npm.max_children = {}\npm.process_idle_timeout = 60s\nclear_env = no\ncatch_workers_output = yes\n{plain}",
         directory.display(),

@@ -102,15 +102,10 @@ mod tests {
     #[test]
     fn a_request_begins_with_its_parameters() {
         let long = vec![b'x'; 200];
-        let records = request(&[
-            ("A".to_owned(), b"1".to_vec()),
-            ("B".to_owned(), long.clone()),
-        ]);
+        let records = request(&[("A".to_owned(), b"1".to_vec()), ("B".to_owned(), long.clone())]);
 
         let begin = [1, 1, 0, 1, 0, 8, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-        let mut parameters = vec![
-            1, 4, 0, 1, 0, 210, 0, 0, 1, 1, b'A', b'1', 1, 0x80, 0, 0, 200, b'B',
-        ];
+        let mut parameters = vec![1, 4, 0, 1, 0, 210, 0, 0, 1, 1, b'A', b'1', 1, 0x80, 0, 0, 200, b'B'];
         parameters.extend(long);
         let end = [1, 4, 0, 1, 0, 0, 0, 0];
         assert_eq!(records, [&begin[..], &parameters, &end].concat());
@@ -135,14 +130,8 @@ mod tests {
             1, 3, 0, 1, 0, 8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, // the end
         ];
 
-        assert_eq!(
-            read(&mut source).await.unwrap(),
-            ResponsePart::Answer(b"hi".to_vec())
-        );
-        assert_eq!(
-            read(&mut source).await.unwrap(),
-            ResponsePart::Complaint(b"!".to_vec())
-        );
+        assert_eq!(read(&mut source).await.unwrap(), ResponsePart::Answer(b"hi".to_vec()));
+        assert_eq!(read(&mut source).await.unwrap(), ResponsePart::Complaint(b"!".to_vec()));
         assert_eq!(read(&mut source).await.unwrap(), ResponsePart::End);
         assert!(read(&mut source).await.is_err());
     }

@@ -10,9 +10,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use reqwest::header::{
-    ACCEPT_ENCODING, ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE,
-    CONTENT_TYPE, ETAG, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED,
-    LOCATION, RANGE, VARY,
+    ACCEPT_ENCODING, ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
+    IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, LOCATION, RANGE, VARY,
 };
 use reqwest::{Method, Response, StatusCode};
 use tokio::net::TcpListener;
@@ -31,11 +30,7 @@ async fn files_directories_and_types_are_served() {
         ("/docs/", "docs", "text/html; charset=utf-8"),
         ("/with%20space.txt", "spaced", "text/plain; charset=utf-8"),
         ("/inside", "home", "application/octet-stream"),
-        (
-            "/.well-known/security.txt",
-            "mail",
-            "text/plain; charset=utf-8",
-        ),
+        ("/.well-known/security.txt", "mail", "text/plain; charset=utf-8"),
         ("/empty.json", "", "application/json"),
     ] {
         let response = site.get(path).await;
@@ -51,11 +46,7 @@ async fn files_directories_and_types_are_served() {
 #[tokio::test]
 async fn redirects_keep_the_prefix_that_the_router_has_stripped() {
     let root = sample();
-    fs::write(
-        root.path().join("_redirects"),
-        "/a /new\n/b /m/new\n/c https://c.test/\n",
-    )
-    .unwrap();
+    fs::write(root.path().join("_redirects"), "/a /new\n/b /m/new\n/c https://c.test/\n").unwrap();
     let site = Site::for_project(root, "", None).await;
 
     for (prefix, path, location) in [
@@ -67,10 +58,7 @@ async fn redirects_keep_the_prefix_that_the_router_has_stripped() {
         ("//other.test", "/a", "/new"),
     ] {
         let headers = [("x-forwarded-prefix".parse().unwrap(), prefix)];
-        assert_eq!(
-            site.get_with(path, &headers).await.headers()[LOCATION],
-            location
-        );
+        assert_eq!(site.get_with(path, &headers).await.headers()[LOCATION], location);
     }
 }
 
@@ -81,12 +69,7 @@ async fn missing_script_of_a_single_page_application_is_404() {
     let site = Site::for_project(root, "", None).await;
 
     let script = site.get("/assets/gone.js").await;
-    let page = site
-        .get_with(
-            "/packages/vue.js",
-            &[(reqwest::header::ACCEPT, "text/html")],
-        )
-        .await;
+    let page = site.get_with("/packages/vue.js", &[(reqwest::header::ACCEPT, "text/html")]).await;
 
     assert_eq!(script.status(), StatusCode::NOT_FOUND);
     assert_eq!(page.text().await.unwrap(), "home");
@@ -157,16 +140,8 @@ async fn missing_and_private_files_return_404() {
 async fn unnormalized_paths_are_not_served() {
     let site = Site::start().await;
 
-    for path in [
-        "/../secret",
-        "/docs/../../secret",
-        "/%2e%2e/secret",
-        "/..%2fsecret",
-        "//../secret",
-    ] {
-        let answer = site.raw(&format!(
-            "GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
-        ));
+    for path in ["/../secret", "/docs/../../secret", "/%2e%2e/secret", "/..%2fsecret", "//../secret"] {
+        let answer = site.raw(&format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"));
         assert!(answer.starts_with("HTTP/1.1 404"), "{path}: {answer}");
     }
     let answer = site.raw("GET //evil.example/.. HTTP/1.0\r\n\r\n");
@@ -196,12 +171,7 @@ async fn unchanged_files_are_not_sent_again() {
     // Every instance says the same of the same content, and none tells when its own copy was made.
     assert_eq!(other.get("/").await.headers()[ETAG], tag);
     assert_eq!(response.headers().get(LAST_MODIFIED), None);
-    for condition in [
-        tag.clone(),
-        format!("W/{tag}"),
-        format!("\"x\", {tag}"),
-        "*".to_owned(),
-    ] {
+    for condition in [tag.clone(), format!("W/{tag}"), format!("\"x\", {tag}"), "*".to_owned()] {
         let response = site.get_with("/", &[(IF_NONE_MATCH, &condition)]).await;
         assert_eq!(response.status(), StatusCode::NOT_MODIFIED, "{condition}");
         assert_eq!(response.headers()[ETAG], tag);
@@ -234,40 +204,21 @@ async fn ranges_are_served() {
     ] {
         let response = site.get_with("/large.bin", &[(RANGE, range)]).await;
         assert_eq!(response.status(), StatusCode::PARTIAL_CONTENT, "{range}");
-        assert_eq!(
-            response.headers()[CONTENT_RANGE],
-            format!("bytes {first}-{last}/100000")
-        );
+        assert_eq!(response.headers()[CONTENT_RANGE], format!("bytes {first}-{last}/100000"));
         assert_eq!(response.bytes().await.unwrap(), full[first..=last]);
     }
     for range in ["bytes=100000-", "bytes=-0"] {
         let response = site.get_with("/large.bin", &[(RANGE, range)]).await;
-        assert_eq!(
-            response.status(),
-            StatusCode::RANGE_NOT_SATISFIABLE,
-            "{range}"
-        );
+        assert_eq!(response.status(), StatusCode::RANGE_NOT_SATISFIABLE, "{range}");
         assert_eq!(response.headers()[CONTENT_RANGE], "bytes */100000");
     }
-    for range in [
-        "bytes=5-4",
-        "bytes=a-",
-        "bytes=0-1,5-6",
-        "lines=1-2",
-        "bytes=+1-2",
-    ] {
+    for range in ["bytes=5-4", "bytes=a-", "bytes=0-1,5-6", "lines=1-2", "bytes=+1-2"] {
         let response = site.get_with("/large.bin", &[(RANGE, range)]).await;
         assert_eq!(response.status(), StatusCode::OK, "{range}");
     }
-    let resumed = site
-        .get_with("/large.bin", &[(RANGE, "bytes=1-2"), (IF_RANGE, &tag)])
-        .await;
+    let resumed = site.get_with("/large.bin", &[(RANGE, "bytes=1-2"), (IF_RANGE, &tag)]).await;
     assert_eq!(resumed.status(), StatusCode::PARTIAL_CONTENT);
-    for other in [
-        "\"x\"",
-        &format!("W/{tag}"),
-        "Fri, 31 Dec 2099 23:59:59 GMT",
-    ] {
+    for other in ["\"x\"", &format!("W/{tag}"), "Fri, 31 Dec 2099 23:59:59 GMT"] {
         let conditions = [(RANGE, "bytes=1-2"), (IF_RANGE, other)];
         let changed = site.get_with("/large.bin", &conditions).await;
         assert_eq!(changed.status(), StatusCode::OK, "{other}");
@@ -311,12 +262,7 @@ async fn project_manifest_is_not_served() {
     let project = || {
         let project = tempfile::tempdir().unwrap();
         fs::create_dir(project.path().join("public")).unwrap();
-        for name in [
-            "manifest.yml",
-            "manifest.yaml",
-            ".pmignore",
-            "public/manifest.yml",
-        ] {
+        for name in ["manifest.yml", "manifest.yaml", ".pmignore", "public/manifest.yml"] {
             fs::write(project.path().join(name), "manifest: {format: 1}").unwrap();
         }
         project
@@ -344,13 +290,9 @@ async fn files_denied_by_htaccess_are_not_served() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     };
-    for name in [
-        "public/index.html",
-        "public/data/db.sqlite",
-        "public/data/css/a.css",
-        "public/broken/a.txt",
-        "private/a.txt",
-    ] {
+    for name in
+        ["public/index.html", "public/data/db.sqlite", "public/data/css/a.css", "public/broken/a.txt", "private/a.txt"]
+    {
         write(name, "content");
     }
     let in_latin_1 = b"# f\xfcr niemanden\nOrder deny,allow\nDeny from all\n";
@@ -358,11 +300,7 @@ async fn files_denied_by_htaccess_are_not_served() {
     write("public/data/css/.htaccess", "Allow from all");
     write("private/.htaccess", "Require all denied");
     symlink("../private", project.path().join("public/linked")).unwrap();
-    symlink(
-        "/etc/hostname",
-        project.path().join("public/broken/.htaccess"),
-    )
-    .unwrap();
+    symlink("/etc/hostname", project.path().join("public/broken/.htaccess")).unwrap();
     let site = Site::for_project(project, "public", None).await;
 
     for (path, status) in [
@@ -458,14 +396,8 @@ async fn redirect_and_cache_header_rules_are_applied() {
         ("index.html", page.as_str()),
         ("about.html", "who we are"),
         ("assets/app.js", "run()"),
-        (
-            "_redirects",
-            "/old/* /about?from=:splat 302\n/about.html /about 301!\n/* /index.html 200\n",
-        ),
-        (
-            "_headers",
-            "/assets/*\n  Cache-Control: max-age=31536000, immutable\n",
-        ),
+        ("_redirects", "/old/* /about?from=:splat 302\n/about.html /about 301!\n/* /index.html 200\n"),
+        ("_headers", "/assets/*\n  Cache-Control: max-age=31536000, immutable\n"),
     ] {
         fs::write(project.path().join(name), text).unwrap();
     }
@@ -475,16 +407,10 @@ async fn redirect_and_cache_header_rules_are_applied() {
     let moved = site.get("/old/staff?b=1").await;
     assert_eq!(moved.status(), StatusCode::FOUND);
     assert_eq!(moved.headers()[LOCATION], "/about?from=staff");
-    assert_eq!(
-        site.get("/about.html?b=1").await.headers()[LOCATION],
-        "/about?b=1"
-    );
+    assert_eq!(site.get("/about.html?b=1").await.headers()[LOCATION], "/about?b=1");
     assert_eq!(site.get("/about").await.text().await.unwrap(), "who we are");
     let asset = site.get("/assets/app.js").await;
-    assert_eq!(
-        asset.headers()[CACHE_CONTROL],
-        "max-age=31536000, immutable"
-    );
+    assert_eq!(asset.headers()[CACHE_CONTROL], "max-age=31536000, immutable");
     for path in ["/shop/7", "/_redirects", "/assets/"] {
         let answer = site.get(path).await;
         assert_eq!(answer.status(), StatusCode::OK, "{path}");
@@ -529,9 +455,7 @@ async fn in_flight_requests_finish_during_shutdown() {
     let response = site.get("/huge.bin").await;
 
     site.shutdown.cancel();
-    let served = tokio::time::timeout(TIMEOUT, response.bytes())
-        .await
-        .unwrap();
+    let served = tokio::time::timeout(TIMEOUT, response.bytes()).await.unwrap();
 
     assert_eq!(served.unwrap().len(), 30 << 20);
     let ended = tokio::task::spawn_blocking(move || site.thread.join());
@@ -555,11 +479,7 @@ impl Site {
     }
 
     /// The files below `document_root` of a project.
-    async fn for_project(
-        root: tempfile::TempDir,
-        document_root: &str,
-        package: Option<&str>,
-    ) -> Self {
+    async fn for_project(root: tempfile::TempDir, document_root: &str, package: Option<&str>) -> Self {
         let site = static_site::Site {
             project: root.path().to_owned(),
             document_root: document_root.into(),
@@ -579,10 +499,7 @@ impl Site {
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         let thread = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime
                 .block_on(async {
                     let listener = TcpListener::from_std(listener).unwrap();
@@ -590,13 +507,7 @@ impl Site {
                 })
                 .unwrap();
         });
-        Self {
-            root,
-            address,
-            client: client(),
-            shutdown,
-            thread,
-        }
+        Self { root, address, client: client(), shutdown, thread }
     }
 
     fn root(&self) -> &Path {
@@ -607,20 +518,11 @@ impl Site {
         self.get_with(path, &[]).await
     }
 
-    async fn get_with(
-        &self,
-        path: &str,
-        headers: &[(reqwest::header::HeaderName, &str)],
-    ) -> Response {
+    async fn get_with(&self, path: &str, headers: &[(reqwest::header::HeaderName, &str)]) -> Response {
         self.send(Method::GET, path, headers).await
     }
 
-    async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        headers: &[(reqwest::header::HeaderName, &str)],
-    ) -> Response {
+    async fn send(&self, method: Method, path: &str, headers: &[(reqwest::header::HeaderName, &str)]) -> Response {
         let url = format!("http://{}{path}", self.address);
         let mut request = self.client.request(method, url);
         for (name, value) in headers {
@@ -641,11 +543,7 @@ impl Site {
 }
 
 fn client() -> reqwest::Client {
-    reqwest::Client::builder()
-        .redirect(reqwest::redirect::Policy::none())
-        .timeout(TIMEOUT)
-        .build()
-        .unwrap()
+    reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).timeout(TIMEOUT).build().unwrap()
 }
 
 fn sample() -> tempfile::TempDir {
@@ -668,9 +566,7 @@ fn sample() -> tempfile::TempDir {
     ] {
         fs::write(at(name), content).unwrap();
     }
-    let noise: Vec<u8> = (0..100_000_u32)
-        .map(|n| (n % 251).to_le_bytes()[0])
-        .collect();
+    let noise: Vec<u8> = (0..100_000_u32).map(|n| (n % 251).to_le_bytes()[0]).collect();
     fs::write(at("large.bin"), noise).unwrap();
     symlink("index.html", at("inside")).unwrap();
     symlink("/etc/hostname", at("outside")).unwrap();

@@ -50,11 +50,8 @@ impl GuardedDir {
         }
         let archive = self.temp.path().join("archive.tar");
         fs::write(&archive, bytes).unwrap();
-        let listed = Command::new("tar")
-            .args(["--list", "--quoting-style=literal", "-f"])
-            .arg(&archive)
-            .output()
-            .unwrap();
+        let listed =
+            Command::new("tar").args(["--list", "--quoting-style=literal", "-f"]).arg(&archive).output().unwrap();
         let listed: BTreeSet<PathBuf> = String::from_utf8(listed.stdout)
             .unwrap()
             .lines()
@@ -81,10 +78,7 @@ pub(super) fn audit(root: &Path) -> BTreeMap<PathBuf, String> {
             let metadata = fs::symlink_metadata(&path).unwrap();
             let kind = metadata.file_type();
             let content = if kind.is_file() {
-                format!(
-                    "{:?}",
-                    common::digest::Digest::of(&fs::read(&path).unwrap())
-                )
+                format!("{:?}", common::digest::Digest::of(&fs::read(&path).unwrap()))
             } else if kind.is_symlink() {
                 fs::read_link(&path).unwrap().display().to_string()
             } else {

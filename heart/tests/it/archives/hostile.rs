@@ -12,8 +12,7 @@ use tar::EntryType;
 
 use super::guarded::{GuardedDir, assert_refused};
 use super::pieces::{
-    TarEntry, any_entry, archive, directory, extended, file, global, hard_link, link, long_name,
-    special, with_mode,
+    TarEntry, any_entry, archive, directory, extended, file, global, hard_link, link, long_name, special, with_mode,
 };
 
 /// Archives that are generated.
@@ -21,21 +20,10 @@ const HOSTILE_ARCHIVES: u32 = 300;
 
 #[test]
 fn each_kind_of_malicious_archive_is_refused() {
-    let cases = [
-        hostile_paths(),
-        hostile_links(),
-        hostile_kinds(),
-        hostile_extensions(),
-    ];
+    let cases = [hostile_paths(), hostile_links(), hostile_kinds(), hostile_extensions()];
     for (name, entries) in cases.into_iter().flatten() {
         let error = assert_refused(&archive(&entries), name);
-        assert!(
-            !matches!(
-                error,
-                UnpackError::Write { .. } | UnpackError::StorageFull { .. }
-            ),
-            "{name}: {error}"
-        );
+        assert!(!matches!(error, UnpackError::Write { .. } | UnpackError::StorageFull { .. }), "{name}: {error}");
     }
 }
 
@@ -52,62 +40,29 @@ fn hostile_paths() -> Vec<Case> {
         ("directory twice", vec![directory("a"), directory("a")]),
         ("file over directory", vec![file("a/b"), file("a")]),
         ("directory over file", vec![file("a"), directory("a")]),
-        (
-            "file name, too long",
-            vec![long_name(&"n".repeat(256)), file("a")],
-        ),
-        (
-            "deep",
-            vec![long_name(&format!("{}x", "d/".repeat(200))), file("a")],
-        ),
+        ("file name, too long", vec![long_name(&"n".repeat(256)), file("a")]),
+        ("deep", vec![long_name(&format!("{}x", "d/".repeat(200))), file("a")]),
     ]
 }
 
 fn hostile_links() -> Vec<Case> {
     vec![
         ("link to nothing", vec![link("a", "")]),
-        (
-            "file behind a link out",
-            vec![link("a", "/tmp"), file("a/escaped")],
-        ),
-        (
-            "directory behind a link up",
-            vec![link("a", ".."), directory("a/escaped")],
-        ),
-        (
-            "link behind a link out",
-            vec![link("a", "/tmp"), link("a/escaped", "x")],
-        ),
-        (
-            "hard link behind a link out",
-            vec![file("x"), link("a", "/tmp"), hard_link("a/escaped", "x")],
-        ),
-        (
-            "file behind link",
-            vec![link("a", "b"), directory("b"), file("a/x")],
-        ),
+        ("file behind a link out", vec![link("a", "/tmp"), file("a/escaped")]),
+        ("directory behind a link up", vec![link("a", ".."), directory("a/escaped")]),
+        ("link behind a link out", vec![link("a", "/tmp"), link("a/escaped", "x")]),
+        ("hard link behind a link out", vec![file("x"), link("a", "/tmp"), hard_link("a/escaped", "x")]),
+        ("file behind link", vec![link("a", "b"), directory("b"), file("a/x")]),
         ("file over link", vec![link("a", "b"), file("a")]),
         ("directory over link", vec![link("a", "b"), directory("a")]),
         ("link over directory", vec![directory("a"), link("a", "b")]),
         ("hard link out", vec![hard_link("a", "/etc/passwd")]),
         ("hard link up", vec![hard_link("a", "../x")]),
         ("hard link to nothing", vec![hard_link("a", "b")]),
-        (
-            "hard link to a later file",
-            vec![hard_link("a", "b"), file("b")],
-        ),
-        (
-            "hard link to a link",
-            vec![link("b", "c"), hard_link("a", "b")],
-        ),
-        (
-            "hard link to a directory",
-            vec![directory("b"), hard_link("a", "b")],
-        ),
-        (
-            "hard link behind a link",
-            vec![file("b/x"), link("c", "b"), hard_link("a", "c/x")],
-        ),
+        ("hard link to a later file", vec![hard_link("a", "b"), file("b")]),
+        ("hard link to a link", vec![link("b", "c"), hard_link("a", "b")]),
+        ("hard link to a directory", vec![directory("b"), hard_link("a", "b")]),
+        ("hard link behind a link", vec![file("b/x"), link("c", "b"), hard_link("a", "c/x")]),
     ]
 }
 
@@ -128,49 +83,24 @@ fn hostile_extensions() -> Vec<Case> {
     let up = format!("{}/../../x", "n".repeat(251));
     vec![
         ("size", vec![extended(&[("size", "3")]), file("a")]),
-        (
-            "sparse",
-            vec![extended(&[("GNU.sparse.size", "9999999")]), file("a")],
-        ),
-        (
-            "path up",
-            vec![extended(&[("path", "../escaped")]), file("a")],
-        ),
-        (
-            "path with NUL",
-            vec![extended(&[("path", "a\0b")]), file("a")],
-        ),
+        ("sparse", vec![extended(&[("GNU.sparse.size", "9999999")]), file("a")]),
+        ("path up", vec![extended(&[("path", "../escaped")]), file("a")]),
+        ("path with NUL", vec![extended(&[("path", "a\0b")]), file("a")]),
         ("no name", vec![extended(&[("path", "")]), file("a")]),
-        (
-            "same file",
-            vec![extended(&[("path", "a/.")]), file("a"), file("a")],
-        ),
-        (
-            "two names",
-            vec![long_name("b"), extended(&[("path", "c")]), file("a")],
-        ),
-        (
-            "two long names",
-            vec![long_name("b"), long_name("c"), file("a")],
-        ),
+        ("same file", vec![extended(&[("path", "a/.")]), file("a"), file("a")]),
+        ("two names", vec![long_name("b"), extended(&[("path", "c")]), file("a")]),
+        ("two long names", vec![long_name("b"), long_name("c"), file("a")]),
         ("long name up", vec![long_name(&up), file("a")]),
         ("long name of nothing", vec![long_name("b")]),
         ("global path", vec![global(&[("path", "b")]), file("a")]),
-        (
-            "long name, too long",
-            vec![long_name(&"p/".repeat(3000)), file("a")],
-        ),
+        ("long name, too long", vec![long_name(&"p/".repeat(3000)), file("a")]),
     ]
 }
 
 #[test]
 fn generated_archives_never_reach_outside() {
     let mut runner = TestRunner::new_with_rng(
-        ProptestConfig {
-            cases: HOSTILE_ARCHIVES,
-            failure_persistence: None,
-            ..ProptestConfig::default()
-        },
+        ProptestConfig { cases: HOSTILE_ARCHIVES, failure_persistence: None, ..ProptestConfig::default() },
         TestRng::deterministic_rng(RngAlgorithm::ChaCha),
     );
     let mut refused = 0;
@@ -193,37 +123,22 @@ fn generated_archives_never_reach_outside() {
             Ok(())
         })
         .unwrap();
-    assert!(
-        refused > 50 && accepted > 20,
-        "{refused} refused, {accepted} taken"
-    );
+    assert!(refused > 50 && accepted > 20, "{refused} refused, {accepted} taken");
 }
 
 #[test]
 fn directory_swapped_for_a_symlink_midway_is_not_followed() {
     let guarded = GuardedDir::new();
-    let bytes = archive(&[
-        directory("a"),
-        directory("b"),
-        file("a/1"),
-        file("b/1"),
-        file("a/2"),
-    ]);
+    let bytes = archive(&[directory("a"), directory("b"), file("a/1"), file("b/1"), file("a/2")]);
     // Everything up to the last entry, then the swap, then the last entry.
     let last = bytes.len() - 2048;
     let destination = guarded.destination();
-    let swap = Swap {
-        path: destination.clone(),
-        is_done: false,
-    };
+    let swap = Swap { path: destination.clone(), is_done: false };
     let package = bytes[..last].chain(swap).chain(&bytes[last..]);
 
     let result = unpack(package, &destination, &Limits::default());
 
-    assert!(
-        matches!(result, Err(UnpackError::Write { .. })),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(UnpackError::Write { .. })), "{result:?}");
     guarded.check_outside();
 }
 

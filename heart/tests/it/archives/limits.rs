@@ -19,10 +19,7 @@ fn truncation_is_detected_and_a_flipped_bit_does_no_harm() {
     pack(&directory, &package);
     let zstd = fs::read(&package).unwrap();
     let mut plain = Vec::new();
-    zstd::Decoder::new(&zstd[..])
-        .unwrap()
-        .read_to_end(&mut plain)
-        .unwrap();
+    zstd::Decoder::new(&zstd[..]).unwrap().read_to_end(&mut plain).unwrap();
     let gzip = gzip(&plain);
 
     for bytes in [&zstd, &gzip, &plain] {
@@ -51,10 +48,7 @@ fn each_hard_link_counts_as_a_file_of_its_own() {
     entries.extend((0..9).map(|number| hard_link(&format!("link{number}"), "file")));
     let bytes = archive(&entries);
     let temp = tempfile::tempdir().unwrap();
-    let mut limits = Limits {
-        total_bytes: 10_000,
-        ..Limits::default()
-    };
+    let mut limits = Limits { total_bytes: 10_000, ..Limits::default() };
 
     let summary = unpack(&bytes[..], &temp.path().join("fits"), &limits).unwrap();
     assert_eq!((summary.files, summary.bytes), (10, 10_000));
@@ -73,12 +67,7 @@ fn bombs_are_stopped_early() {
     });
     limit_exceeded(&zeros, &Limits::default());
 
-    let huge = archive(&[TarEntry::raw(header(
-        "huge",
-        EntryType::Regular,
-        8 << 60,
-        0o644,
-    ))]);
+    let huge = archive(&[TarEntry::raw(header("huge", EntryType::Regular, 8 << 60, 0o644))]);
     limit_exceeded(&huge, &Limits::default());
 
     let many = zstd_of(|out| {
@@ -87,10 +76,7 @@ fn bombs_are_stopped_early() {
         }
         Ok(())
     });
-    let limits = Limits {
-        entries: 20_000,
-        ..Limits::default()
-    };
+    let limits = Limits { entries: 20_000, ..Limits::default() };
     limit_exceeded(&many, &limits);
 
     let long_names = zstd_of(|out| {
@@ -117,16 +103,9 @@ fn full_disk_at_any_point_leaves_no_partial_files() {
 
     for percent in 0..100_u64 {
         let free = 400_000 * percent / 100;
-        let written = fs::write(
-            &ballast,
-            vec![1; usize::try_from(2_097_152 - free).unwrap()],
-        );
+        let written = fs::write(&ballast, vec![1; usize::try_from(2_097_152 - free).unwrap()]);
         written.unwrap();
-        match unpack(
-            File::open(&package).unwrap(),
-            &destination,
-            &Limits::default(),
-        ) {
+        match unpack(File::open(&package).unwrap(), &destination, &Limits::default()) {
             Ok(_) => fs::remove_dir_all(&destination).unwrap(),
             Err(error) => {
                 assert!(matches!(error, UnpackError::StorageFull { .. }), "{error}");
@@ -150,10 +129,7 @@ fn limit_exceeded(bytes: &[u8], limits: &Limits) {
     let temp = tempfile::tempdir().unwrap();
     let destination = temp.path().join("out");
     let error = unpack(bytes, &destination, limits).unwrap_err();
-    assert!(
-        matches!(error, UnpackError::LimitExceeded { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, UnpackError::LimitExceeded { .. }), "{error}");
     assert!(!destination.exists());
 }
 

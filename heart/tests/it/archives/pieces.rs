@@ -12,17 +12,11 @@ pub(super) struct TarEntry {
 
 impl TarEntry {
     pub(super) fn new(name: &str, kind: EntryType, content: &[u8]) -> Self {
-        Self {
-            header: header(name, kind, content.len() as u64, 0o644),
-            content: content.to_vec(),
-        }
+        Self { header: header(name, kind, content.len() as u64, 0o644), content: content.to_vec() }
     }
 
     pub(super) fn raw(header: Header) -> Self {
-        Self {
-            header,
-            content: Vec::new(),
-        }
+        Self { header, content: Vec::new() }
     }
 }
 

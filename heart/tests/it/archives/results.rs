@@ -57,15 +57,9 @@ fn build_output_includes_files_listed_in_pmignore() {
     fs::write(directory.join(".pmignore"), "node_modules").unwrap();
 
     let contents = Contents::from_build(&directory).unwrap();
-    contents
-        .pack(&temp.path().join("package"), &|_| {})
-        .unwrap();
+    contents.pack(&temp.path().join("package"), &|_| {}).unwrap();
 
-    assert!(
-        unpacked(&temp.path().join("package"))
-            .join("node_modules")
-            .is_dir()
-    );
+    assert!(unpacked(&temp.path().join("package")).join("node_modules").is_dir());
 }
 
 #[test]
@@ -74,10 +68,7 @@ fn python_bytecode_from_the_build_is_reused() {
     let directory = temp.path().join("built");
     fs::create_dir(&directory).unwrap();
     fs::write(directory.join("module.py"), "print('imported')\n").unwrap();
-    let compiled = Command::new("python3")
-        .args(["-m", "compileall", "-q"])
-        .arg(&directory)
-        .status();
+    let compiled = Command::new("python3").args(["-m", "compileall", "-q"]).arg(&directory).status();
     assert!(compiled.unwrap().success());
     let package = temp.path().join("package");
 

@@ -91,10 +91,8 @@ fn files_that_vanish_or_become_symlinks_during_packing_are_skipped() {
     symlink(outside.join("file"), directory.join("c/file")).unwrap();
     let packed = contents.pack(&temp.path().join("package"), &|_| {});
 
-    let left_out = ["a/file", "b", "c/file"].map(|path| SkippedFile {
-        path: PathBuf::from(path),
-        reason: Reason::Vanished,
-    });
+    let left_out =
+        ["a/file", "b", "c/file"].map(|path| SkippedFile { path: PathBuf::from(path), reason: Reason::Vanished });
     assert_eq!(packed.unwrap().left_out, left_out);
     assert_eq!(names(&unpacked(&temp.path().join("package"))), ["a", "c"]);
 }
@@ -215,24 +213,14 @@ fn files_listed_in_pmignore_are_excluded() {
 
     fs::write(directory.join("lib/.pmignore"), "a\n[z-a]").unwrap();
     let error = Contents::from_source(&directory).unwrap_err().to_string();
-    assert!(
-        error.contains("lib/.pmignore: line 2 is not a valid gitignore pattern"),
-        "{error}"
-    );
+    assert!(error.contains("lib/.pmignore: line 2 is not a valid gitignore pattern"), "{error}");
 }
 
 #[test]
 fn large_gitignored_files_are_reported_with_a_pmignore_suggestion() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("services/[shop]");
-    for path in [
-        ".venv/lib",
-        "web/node modules*",
-        "web/src",
-        "dist",
-        "small",
-        "tracked",
-    ] {
+    for path in [".venv/lib", "web/node modules*", "web/src", "dist", "small", "tracked"] {
         fs::create_dir_all(directory.join(path)).unwrap();
     }
     fs::create_dir(temp.path().join(".git")).unwrap();
@@ -256,21 +244,14 @@ fn large_gitignored_files_are_reported_with_a_pmignore_suggestion() {
     }
     let ignored_in = |directory: &Path| {
         let found = Contents::from_source(directory).unwrap().git_ignored();
-        found
-            .into_iter()
-            .map(|found| found.pattern)
-            .collect::<Vec<_>>()
+        found.into_iter().map(|found| found.pattern).collect::<Vec<_>>()
     };
 
     let all = ["/.venv/", "/dump.sql", "/dist/", "/web/node modules\\*/"];
     assert_eq!(ignored_in(&directory), all);
 
     // Written down as wanted, and taken at its word.
-    fs::write(
-        directory.join(".pmignore"),
-        format!("!/dist/\n{}\n{}", all[0], all[3]),
-    )
-    .unwrap();
+    fs::write(directory.join(".pmignore"), format!("!/dist/\n{}\n{}", all[0], all[3])).unwrap();
     assert_eq!(ignored_in(&directory), ["/dump.sql"]);
     // Whoever deploys an ignored directory means it.
     assert!(ignored_in(&directory.join("dist")).is_empty());
@@ -331,11 +312,7 @@ fn oversized_source_is_refused_with_a_list_of_its_largest_files() {
     let temp = tempfile::tempdir().unwrap();
     let directory = temp.path().join("large");
     fs::create_dir_all(directory.join("data")).unwrap();
-    for (path, length) in [
-        ("data/disk.img", 10_u64 << 40),
-        ("data/more", 1 << 30),
-        ("app", 0),
-    ] {
+    for (path, length) in [("data/disk.img", 10_u64 << 40), ("data/more", 1 << 30), ("app", 0)] {
         let file = File::create(directory.join(path)).unwrap();
         file.set_len(length).unwrap();
     }
@@ -390,9 +367,7 @@ fn progress_ends_at_the_total_size() {
         reported.set(all);
     };
 
-    contents
-        .pack(&temp.path().join("package"), &record)
-        .unwrap();
+    contents.pack(&temp.path().join("package"), &record).unwrap();
 
     let reported = reported.take();
     assert!(reported.is_sorted());

@@ -17,11 +17,7 @@ fn calls_script() -> String {
         ("keyctl", libc::SYS_keyctl, -1),
         ("io_uring", libc::SYS_io_uring_enter, -1),
         ("unshare", libc::SYS_unshare, -1),
-        (
-            "user namespace",
-            libc::SYS_clone,
-            libc::CLONE_NEWUSER | libc::CLONE_FS,
-        ),
+        ("user namespace", libc::SYS_clone, libc::CLONE_NEWUSER | libc::CLONE_FS),
         ("vsock", libc::SYS_socket, libc::AF_VSOCK),
         ("socket", libc::SYS_socket, libc::AF_INET),
     ];
@@ -45,64 +41,38 @@ async fn filter_refuses_keyrings_io_uring_and_user_namespaces() {
     let mut filtered = inputs(&node, 6, 1, &calls_script());
     filtered.filters_calls = true;
 
-    node.pacemaker
-        .assign_instances(vec![filtered, inputs(&node, 7, 2, &calls_script())]);
+    node.pacemaker.assign_instances(vec![filtered, inputs(&node, 7, 2, &calls_script())]);
 
     for instance in [1, 2] {
         wait_for_output(&node, instance, "done").await;
     }
     let expected = "refused keyctl\nrefused io_uring\nrefused unshare\nrefused user namespace\nrefused vsock\ndone\n";
     assert_eq!(output(&node, 1), expected);
-    assert!(
-        !output(&node, 2).contains("unshare"),
-        "{}",
-        output(&node, 2)
-    );
+    assert!(!output(&node, 2).contains("unshare"), "{}", output(&node, 2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shim_and_keeper_name_their_application_and_instance() {
     let (node, _) = sandboxed_node().await;
-    let worker = inputs(
-        &node,
-        6,
-        1,
-        "tr -d '\\0' < /proc/1/cmdline; echo .; exec sleep 1000",
-    );
+    let worker = inputs(&node, 6, 1, "tr -d '\\0' < /proc/1/cmdline; echo .; exec sleep 1000");
     let subject = &worker.subject;
-    let name = format!(
-        "{}/{} {} 1",
-        subject.workspace_stub, subject.application, worker.instance_type
-    );
+    let name = format!("{}/{} {} 1", subject.workspace_stub, subject.application, worker.instance_type);
 
     node.pacemaker.assign_instances(vec![worker]);
 
     node.wait_for_state(1, InstanceState::Running).await;
     wait_for_output(&node, 1, &format!("pm-keeper {name}.")).await;
     let record = ProcessRecord::read(&node.instance_directory(1).join("run"));
-    let shim = fs::read_to_string(format!(
-        "/proc/{}/cmdline",
-        record.unwrap().unwrap().shim.pid
-    ));
+    let shim = fs::read_to_string(format!("/proc/{}/cmdline", record.unwrap().unwrap().shim.pid));
     assert_eq!(shim.unwrap(), format!("pm-shim {name}\0"));
 }
 
 /// Loads or removes a profile that lets a program read nothing but libraries.
 fn change_profile(program: &str, action: &str) {
     let mut parser = Command::new("apparmor_parser");
-    let mut parser = parser
-        .args([action, "--skip-cache"])
-        .stdin(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let profile =
-        format!("abi <abi/3.0>,\n{program} {{ /usr/** mr, /etc/ld.so.cache r, {program} mr, }}\n");
-    parser
-        .stdin
-        .take()
-        .unwrap()
-        .write_all(profile.as_bytes())
-        .unwrap();
+    let mut parser = parser.args([action, "--skip-cache"]).stdin(Stdio::piped()).spawn().unwrap();
+    let profile = format!("abi <abi/3.0>,\n{program} {{ /usr/** mr, /etc/ld.so.cache r, {program} mr, }}\n");
+    parser.stdin.take().unwrap().write_all(profile.as_bytes()).unwrap();
     assert!(parser.wait().unwrap().success());
 }
 
@@ -119,15 +89,11 @@ async fn profiles_of_the_machine_do_not_attach_in_a_sandbox() {
         "mkdir -p $(dirname {program}); cp /bin/cat {program}; {program} /proc/self/attr/apparmor/current; echo done; exec sleep 1000"
     );
 
-    node.pacemaker
-        .assign_instances(vec![inputs(&node, 6, 1, &script)]);
+    node.pacemaker.assign_instances(vec![inputs(&node, 6, 1, &script)]);
 
     wait_for_output(&node, 1, "done").await;
     let outside = Command::new(&program).arg("/etc/passwd").output().unwrap();
     change_profile(&program, "--remove");
-    assert!(
-        !outside.status.success(),
-        "the profile applies on the machine"
-    );
+    assert!(!outside.status.success(), "the profile applies on the machine");
     assert_eq!(output(&node, 1), "paasmaker-sandbox (enforce)\ndone\n");
 }

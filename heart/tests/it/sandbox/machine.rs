@@ -15,11 +15,9 @@ const IDLE: &str = "exec sleep 1000";
 
 /// A node with an idle instance 1, and the version of its control groups.
 pub(super) async fn node_with_groups() -> (Node, u32) {
-    let (node, found) =
-        node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
+    let (node, found) = node_with(need::CONTROL_GROUPS, |found| found.control_groups.is_some()).await;
     let version = found.control_groups.unwrap();
-    node.pacemaker
-        .assign_instances(vec![inputs(&node, 6, 1, IDLE)]);
+    node.pacemaker.assign_instances(vec![inputs(&node, 6, 1, IDLE)]);
     node.wait_for_state(1, InstanceState::Running).await;
     (node, version)
 }
@@ -39,11 +37,7 @@ async fn instances_get_four_times_the_cpu_weight_of_builds() {
 
     let group = group(&node, "cpu");
     let top = group.ancestors().nth(3).unwrap();
-    let (file, unit) = if version == 2 {
-        ("cpu.weight", 20)
-    } else {
-        ("cpu.shares", 1024)
-    };
+    let (file, unit) = if version == 2 { ("cpu.weight", 20) } else { ("cpu.shares", 1024) };
     let weights = ["paasmaker", "paasmaker-background"].map(|name| {
         let text = fs::read_to_string(top.join(name).join(file)).unwrap();
         text.trim().parse::<u32>().unwrap()
@@ -62,10 +56,7 @@ impl SmallMachine {
     pub(super) fn make(instance: &Path, version: u32, size: &'static str) -> Self {
         let limits = match version {
             2 => [("memory.max", size, "max"), ("memory.swap.max", "0", "max")],
-            _ => [
-                ("memory.limit_in_bytes", size, "-1"),
-                ("memory.memsw.limit_in_bytes", size, "-1"),
-            ],
+            _ => [("memory.limit_in_bytes", size, "-1"), ("memory.memsw.limit_in_bytes", size, "-1")],
         };
         let mut machine = Self(Vec::new());
         for (name, limit, unlimited) in limits {
@@ -98,10 +89,7 @@ async fn limit_is_not_blamed_when_the_machine_runs_out_of_memory() {
 
     let failed = node.wait_failed(2, FailureCode::Exited).await;
     let message = failed.failure.unwrap().message;
-    assert!(
-        message.ends_with(": the machine ran out of memory"),
-        "{message}"
-    );
+    assert!(message.ends_with(": the machine ran out of memory"), "{message}");
 }
 
 /// `version_2` also runs this on a kernel without the memory controller.
@@ -130,11 +118,7 @@ fn with_quota(node: &Node, id: u64) -> [PathBuf; 3] {
 
 fn projects(node: &Node, id: u64) -> [u32; 3] {
     with_quota(node, id).map(|path| {
-        let listed = Command::new("lsattr")
-            .arg("-pd")
-            .arg(path)
-            .output()
-            .unwrap();
+        let listed = Command::new("lsattr").arg("-pd").arg(path).output().unwrap();
         let listed = String::from_utf8(listed.stdout).unwrap();
         listed.split_whitespace().next().unwrap().parse().unwrap()
     })
@@ -156,14 +140,11 @@ async fn quota_projects_are_numbered_in_order_and_existing_ones_are_kept() {
     // An earlier version gave it the number that the counter reaches next.
     let used_id = projects(&node, 1)[0] + 1;
     let mut chattr = Command::new("chattr");
-    chattr
-        .args(["-p", &used_id.to_string()])
-        .args(with_quota(&node, 1));
+    chattr.args(["-p", &used_id.to_string()]).args(with_quota(&node, 1));
     assert!(chattr.status().unwrap().success());
 
     old.goal = InstanceGoal::Running;
-    node.pacemaker
-        .assign_instances(vec![old, inputs(&node, 7, 2, IDLE)]);
+    node.pacemaker.assign_instances(vec![old, inputs(&node, 7, 2, IDLE)]);
     for id in [1, 2] {
         node.wait_for_state(id, InstanceState::Running).await;
     }

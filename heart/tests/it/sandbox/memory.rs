@@ -12,10 +12,8 @@ use super::{inputs, output, wait_for_output};
 ///
 /// A real machine does not shrink, so the agent may look at the test's limit only after two seconds. The workers
 /// come slowly, because other tests starve this agent; `isolation::memory` runs alone, and starts them at full speed.
-const MANY_WORKERS: &str =
-    "sleep 2; while :; do dd if=/dev/zero bs=8M | sleep 1000 & sleep 0.2; done";
-const ONE_PROCESS: &str =
-    "dd if=/dev/zero bs=24M | (head -c 1 > /dev/null; echo ready; sleep 1000)";
+const MANY_WORKERS: &str = "sleep 2; while :; do dd if=/dev/zero bs=8M | sleep 1000 & sleep 0.2; done";
+const ONE_PROCESS: &str = "dd if=/dev/zero bs=24M | (head -c 1 > /dev/null; echo ready; sleep 1000)";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn application_with_many_small_processes_is_ended_instead_of_a_larger_process() {
@@ -32,10 +30,7 @@ async fn application_with_many_small_processes_is_ended_instead_of_a_larger_proc
 
     wait_for_output(&node, 3, "`greedy` used the most").await;
     assert!(output(&node, 3).contains("`pm set greedy limits.memory="));
-    assert_eq!(
-        node.pacemaker.instance(InstanceId(2)).unwrap().pid,
-        before.pid
-    );
+    assert_eq!(node.pacemaker.instance(InstanceId(2)).unwrap().pid, before.pid);
     // The shell would report that `dd` was killed.
     assert_eq!(output(&node, 2), "ready\n");
 }
@@ -46,16 +41,11 @@ async fn kernel_prefers_applications_to_managed_servers() {
     let mut server = inputs(&node, 7, 3, "exec sleep 1000");
     server.is_server = true;
 
-    node.pacemaker
-        .assign_instances(vec![inputs(&node, 6, 2, "exec sleep 1000"), server]);
+    node.pacemaker.assign_instances(vec![inputs(&node, 6, 2, "exec sleep 1000"), server]);
 
     let mut scores = Vec::new();
     for instance in [2, 3] {
-        let pid = node
-            .wait_for_state(instance, InstanceState::Running)
-            .await
-            .pid
-            .unwrap();
+        let pid = node.wait_for_state(instance, InstanceState::Running).await.pid.unwrap();
         let score = fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap();
         scores.push(score.trim().parse::<i32>().unwrap());
     }

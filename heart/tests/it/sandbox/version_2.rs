@@ -39,14 +39,7 @@ cd "DIRECTORY"
 
 /// Boots a kernel with these options and a disk that the command `mkfs` formats, and runs the matching tests there.
 fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
-    require(&[
-        need::ROOT,
-        need::USER_MODE_LINUX,
-        need::APPARMOR_PARSER,
-        need::IPROUTE,
-        need::EXT4,
-        need::XFS,
-    ]);
+    require(&[need::ROOT, need::USER_MODE_LINUX, need::APPARMOR_PARSER, need::IPROUTE, need::EXT4, need::XFS]);
     let temp = tempfile::tempdir().unwrap();
     let init = temp.path().join("init");
     let tests = std::env::current_exe().unwrap();
@@ -59,11 +52,7 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
 
     let disk = temp.path().join("disk");
     File::create(&disk).unwrap().set_len(DISK_BYTES).unwrap();
-    let formatted = Command::new(mkfs[0])
-        .args(&mkfs[1..])
-        .arg(&disk)
-        .status()
-        .unwrap();
+    let formatted = Command::new(mkfs[0]).args(&mkfs[1..]).arg(&disk).status().unwrap();
     assert!(formatted.success());
 
     // Each system call of the guest is several switches between processes. Across cores, or behind other tests, they
@@ -72,13 +61,7 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
     let output = Command::new("nice")
         .args(["-n", "-10", "taskset", "--cpu-list", &core, KERNEL])
         .arg(format!("ubd0={}", disk.display()))
-        .args([
-            "mem=2G",
-            "root=/dev/root",
-            "rootfstype=hostfs",
-            "rootflags=/",
-            "rw",
-        ])
+        .args(["mem=2G", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "rw"])
         .args(options)
         .args(["con=null", "con0=null,fd:1"])
         .arg(format!("init={}", init.display()))
@@ -93,10 +76,7 @@ fn passes_in_guest(mkfs: &[&str], options: &[&str], filters: &str) {
         drop(temp);
         need::KNOWN_PROCESSOR.skip();
     }
-    assert!(
-        printed.contains("test result: ok.") && !printed.contains("ok. 0 passed"),
-        "{printed}"
-    );
+    assert!(printed.contains("test result: ok.") && !printed.contains("ok. 0 passed"), "{printed}");
 }
 
 mod full {
@@ -104,19 +84,8 @@ mod full {
 
     #[test]
     fn cgroup_v2_also_isolates_applications() {
-        let ext4 = [
-            "mkfs.ext4",
-            "-q",
-            "-O",
-            "project,quota",
-            "-E",
-            "quotatype=prjquota",
-        ];
-        passes_in_guest(
-            &ext4,
-            &["security=apparmor"],
-            "--skip missing_controller sandbox::",
-        );
+        let ext4 = ["mkfs.ext4", "-q", "-O", "project,quota", "-E", "quotatype=prjquota"];
+        passes_in_guest(&ext4, &["security=apparmor"], "--skip missing_controller sandbox::");
     }
 
     #[test]

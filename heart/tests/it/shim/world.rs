@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 use common::application::StopSignal;
 use common::time::Span;
 use heart::process::shim::{
-    ExitRecord, LogLimits, ProcessRecord, Secrets, Spawner, Specification, Started, kill_tree, log,
-    request_stop,
+    ExitRecord, LogLimits, ProcessRecord, Secrets, Spawner, Specification, Started, kill_tree, log, request_stop,
 };
 
 use super::INSTANCE;
@@ -101,9 +100,7 @@ impl Run {
         let directory = fs::canonicalize(self.directory()).unwrap();
         processes()
             .into_iter()
-            .filter(|pid| {
-                fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == directory)
-            })
+            .filter(|pid| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == directory))
             .map(|pid| {
                 let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
                 format!("{pid} {}", String::from_utf8_lossy(&command))
@@ -177,24 +174,13 @@ pub(super) fn write_script(directory: &Path, name: &str, lines: &str) {
 
 pub(crate) fn shim_program() -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let program = test
-        .parent()
-        .and_then(Path::parent)
-        .unwrap()
-        .join("examples/shim");
-    assert!(
-        program.exists(),
-        "{} is missing: build the examples of this crate with its tests",
-        program.display()
-    );
+    let program = test.parent().and_then(Path::parent).unwrap().join("examples/shim");
+    assert!(program.exists(), "{} is missing: build the examples of this crate with its tests", program.display());
     program
 }
 
 pub(super) fn processes() -> Vec<u32> {
-    fs::read_dir("/proc")
-        .unwrap()
-        .filter_map(|entry| entry.unwrap().file_name().to_str()?.parse().ok())
-        .collect()
+    fs::read_dir("/proc").unwrap().filter_map(|entry| entry.unwrap().file_name().to_str()?.parse().ok()).collect()
 }
 
 pub(super) fn parent_of(pid: u32) -> Option<u32> {
@@ -217,9 +203,7 @@ pub(super) fn descendants(root: u32) -> Vec<u32> {
 /// The only child of this test's process is the server (each test is a process of its own).
 pub(super) fn server_of_this_process() -> u32 {
     let own_pid = std::process::id();
-    let mut children = processes()
-        .into_iter()
-        .filter(|pid| parent_of(*pid) == Some(own_pid));
+    let mut children = processes().into_iter().filter(|pid| parent_of(*pid) == Some(own_pid));
     let server = children.next().unwrap();
     assert_eq!(children.next(), None, "run these tests with nextest");
     server

@@ -23,18 +23,11 @@ async fn cluster_serves_and_deploys_after_its_leader_is_killed() -> Result<()> {
     site.set("/instances/0/quantity", 3.into())?;
     cluster.pm(&["deploy", site.argument()?]).await?.success()?;
     let killed = leader(&cluster).await?;
-    let load = Load::start(
-        cluster.router(killed % 3 + 1),
-        "web.hello.default.localhost",
-        2,
-    );
+    let load = Load::start(cluster.router(killed % 3 + 1), "web.hello.default.localhost", 2);
     load.wait_for(20).await?;
 
     cluster.kill(&format!("machine-{killed}"))?;
-    eventually("another pacemaker leads", async || {
-        (leader(&cluster).await.ok()? != killed).then_some(())
-    })
-    .await?;
+    eventually("another pacemaker leads", async || (leader(&cluster).await.ok()? != killed).then_some(())).await?;
     site.file("site/index.html", "two")?;
     cluster.pm(&["deploy", site.argument()?]).await?.success()?;
 

@@ -12,22 +12,11 @@ async fn first_deploy_answers_through_the_router() -> Result<()> {
     let dev = DevProcess::start().await?;
     let application = TestApp::site("hello", "one")?;
 
-    let output = dev
-        .pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    let output = dev.pm(&["deploy", application.argument()?]).await?.success()?;
 
     assert_eq!(body(&dev, "hello").await?, "one");
-    let url = format!(
-        "http://{}:{}/",
-        DevProcess::host("hello"),
-        dev.router()?.port()
-    );
-    assert!(
-        output.stdout.lines().any(|line| line == url),
-        "{}",
-        output.stdout
-    );
+    let url = format!("http://{}:{}/", DevProcess::host("hello"), dev.router()?.port());
+    assert!(output.stdout.lines().any(|line| line == url), "{}", output.stdout);
     dev.mark_passed();
     Ok(())
 }
@@ -62,24 +51,15 @@ async fn promote_and_rollback_lose_no_request() -> Result<()> {
 async fn cron_sends_a_signed_request_on_its_schedule() -> Result<()> {
     // The cluster's clock starts at second 40, which leaves time to deploy, but spares the rest of a minute.
     let second = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_secs() % 60)?;
-    let options = DevOptions {
-        seconds_ahead: 40 - second,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { seconds_ahead: 40 - second, ..DevOptions::default() };
     let dev = DevProcess::start_with(options).await?;
     let mut receiver = Receiver::new("chores")?;
     receiver.cron("clean", "* * * * *", "/ok", &json!({}))?;
 
     deploy(&dev, receiver.application()).await?;
 
-    let call = eventually("the cron has run", async || {
-        receiver.calls_of("/ok").ok()?.pop()
-    })
-    .await?;
-    assert!(
-        call.is_signed && call.scheduled.ends_with(":00Z"),
-        "{call:?}"
-    );
+    let call = eventually("the cron has run", async || receiver.calls_of("/ok").ok()?.pop()).await?;
+    assert!(call.is_signed && call.scheduled.ends_with(":00Z"), "{call:?}");
     dev.mark_passed();
     Ok(())
 }

@@ -34,41 +34,19 @@ async fn volume_inherits_the_kept_files_as_they_are_after_a_failed_update() -> R
         let directory = write(&dev, "site", &[("manifest.yml", text)])?;
         dev.pm(&[&["deploy", &directory], flags].concat()).await
     };
-    let note = async || {
-        Some(
-            dev.get(&DevProcess::host("site"), "/inner/note")
-                .await
-                .ok()?
-                .text(),
-        )
-    };
+    let note = async || Some(dev.get(&DevProcess::host("site"), "/inner/note").await.ok()?.text());
     deploy(PLAIN, &[]).await?.success()?;
-    pm(
-        &dev,
-        "run site -- sh -c 'cd data/files; echo first > inner/note; ln -s /etc/shadow link'",
-    )
-    .await?;
+    pm(&dev, "run site -- sh -c 'cd data/files; echo first > inner/note; ln -s /etc/shadow link'").await?;
     let working = IMAGE.replace("RESULT", "true");
 
     let refused = deploy(&working, &["--no-promote"]).await?.failure()?.stderr;
-    deploy(&IMAGE.replace("RESULT", "false"), &[])
-        .await?
-        .failure()?;
+    deploy(&IMAGE.replace("RESULT", "false"), &[]).await?.failure()?;
     eventually("the old release is back", async || {
-        dev.application("site")
-            .await
-            .ok()?
-            .job
-            .is_none()
-            .then_some(())?;
+        dev.application("site").await.ok()?.job.is_none().then_some(())?;
         note().await.filter(|text| text == "first\n")
     })
     .await?;
-    pm(
-        &dev,
-        "run site -- sh -c 'echo second >> data/files/inner/note'",
-    )
-    .await?;
+    pm(&dev, "run site -- sh -c 'echo second >> data/files/inner/note'").await?;
     deploy(&working, &[]).await?.success()?;
 
     assert!(refused.contains("leave out --no-promote"), "{refused}");

@@ -31,13 +31,8 @@ impl Site<'_> {
             Self::Server(servers) => servers.computer().shell(),
             Self::Dev(dev) => {
                 let mut shell = Command::new("bash");
-                shell
-                    .env("XDG_CONFIG_HOME", dev.config_home())
-                    .env("PM", pm_program()?);
-                (
-                    shell,
-                    r#"unset PM_URL PM_TOKEN PM_WORKSPACE; pm() { "$PM" "$@"; }"#,
-                )
+                shell.env("XDG_CONFIG_HOME", dev.config_home()).env("PM", pm_program()?);
+                (shell, r#"unset PM_URL PM_TOKEN PM_WORKSPACE; pm() { "$PM" "$@"; }"#)
             }
         };
         shell.args(["-euo", "pipefail", "-c", &format!("{prelude}\n{line}")]);
@@ -74,11 +69,6 @@ impl Site<'_> {
             return Ok(None);
         };
         let line = format!(r#"exec ssh -F "$PM_SSH_CONFIG" -N -R {address}:{address} one"#);
-        Ok(Some(
-            self.shell(&line)?
-                .stdin(Stdio::null())
-                .kill_on_drop(true)
-                .spawn()?,
-        ))
+        Ok(Some(self.shell(&line)?.stdin(Stdio::null()).kill_on_drop(true).spawn()?))
     }
 }

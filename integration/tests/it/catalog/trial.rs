@@ -81,8 +81,7 @@ impl<'a> Trial<'a> {
         let registry = Registry::serve(&need::REDMINE_IMAGE.path()).await?;
         let host = &registry.host;
         self.stand_in = self.site.forward(host)?;
-        self.pm(&format!("workspace registry add docker.io --mirror {host}"))
-            .await?;
+        self.pm(&format!("workspace registry add docker.io --mirror {host}")).await?;
         self.pm(&format!("cluster isolate open {host}")).await?;
         self.registry = Some(registry);
         Ok(())
@@ -98,15 +97,12 @@ impl<'a> Trial<'a> {
     /// The same with its released form, which is updated before the restore.
     pub(super) async fn check_update(mut self) -> Result<()> {
         let name = self.name;
-        let recipe = common::manifest::parse(&self.text)
-            .ok()
-            .and_then(|manifest| manifest.recipe);
+        let recipe = common::manifest::parse(&self.text).ok().and_then(|manifest| manifest.recipe);
         let version = recipe.context("it is a recipe")?.id.version;
         // The installer of the released Gitea can crash while it exits, and Redmine's needs a node with Ruby.
-        let mut released =
-            fs::read_to_string(path(&format!("released/format-4/catalog/{name}.yml")))?
-                .replace("asyncio.run(main())", "asyncio.run(main()); os._exit(0)")
-                .replace("bundle install --local --quiet", "bundle lock --local");
+        let mut released = fs::read_to_string(path(&format!("released/format-4/catalog/{name}.yml")))?
+            .replace("asyncio.run(main())", "asyncio.run(main()); os._exit(0)")
+            .replace("bundle install --local --quiet", "bundle lock --local");
         let (_, older) = self.visit("older").await?;
         if !older.is_empty() {
             released = released.replacen(&version, &older, 1);
@@ -114,15 +110,9 @@ impl<'a> Trial<'a> {
         self.install_and_restart(&released).await?;
 
         self.write_catalog(&self.text)?;
-        let status = self
-            .pm(&format!("status {name} --catalog ./catalog"))
-            .await?;
-        assert!(
-            status.contains(&format!("version {version} is available")),
-            "{status}"
-        );
-        self.pm(&format!("install {name} --catalog ./catalog --update"))
-            .await?;
+        let status = self.pm(&format!("status {name} --catalog ./catalog")).await?;
+        assert!(status.contains(&format!("version {version} is available")), "{status}");
+        self.pm(&format!("install {name} --catalog ./catalog --update")).await?;
 
         assert_eq!(self.visit("read first").await?.0, 0);
         self.check_restore().await
@@ -136,12 +126,7 @@ impl<'a> Trial<'a> {
             line += " --set ADMIN_EMAIL=admin@example.com";
         }
         let installed: Value = serde_json::from_str(&self.pm(&line).await?)?;
-        let field = |path: &'static str| {
-            installed
-                .pointer(path)
-                .and_then(Value::as_str)
-                .context(path)
-        };
+        let field = |path: &'static str| installed.pointer(path).and_then(Value::as_str).context(path);
         field("/urls/0")?.clone_into(&mut self.url);
         field("/passwords/ADMIN_PASSWORD")?.clone_into(&mut self.password);
 
@@ -158,8 +143,7 @@ impl<'a> Trial<'a> {
         self.pm(&format!("service backup {name} --all")).await?;
         self.visit("write second").await?;
 
-        self.pm(&format!("service restore {name} --all --yes"))
-            .await?;
+        self.pm(&format!("service restore {name} --all --yes")).await?;
 
         assert_eq!(self.visit("read first").await?.0, 0);
         assert_eq!(self.visit("read second").await?.0, ABSENT);
@@ -172,9 +156,9 @@ impl<'a> Trial<'a> {
     /// X10: WordPress installs a plugin and applies a security update, which are still there after a restart.
     async fn check_own_update(&self) -> Result<()> {
         let script = path("tests/it/catalog/wordpress_updates.php");
-        self.pm(&format!("run wordpress -- php < '{}'", script.display()))
-            .await?;
-        let is_updated = "run wordpress -- sh -c 'grep 6.8.99 site/wp-includes/version.php && test ! -e site/.maintenance'";
+        self.pm(&format!("run wordpress -- php < '{}'", script.display())).await?;
+        let is_updated =
+            "run wordpress -- sh -c 'grep 6.8.99 site/wp-includes/version.php && test ! -e site/.maintenance'";
         eventually("its cron has updated it", async || {
             self.pm("cron run wordpress scheduled-tasks").await.ok()?;
             self.pm(is_updated).await.ok()
@@ -182,8 +166,7 @@ impl<'a> Trial<'a> {
         .await?;
         self.pm("restart wordpress").await?;
         self.pm(is_updated).await?;
-        self.pm("run wordpress -- test -e site/wp-content/plugins/shop/shop.php")
-            .await?;
+        self.pm("run wordpress -- test -e site/wp-content/plugins/shop/shop.php").await?;
         self.visit("guard").await?;
         assert_eq!(self.visit("read first").await?.0, 0);
         Ok(())
@@ -216,11 +199,7 @@ impl<'a> Trial<'a> {
         let output = command.output().await?;
         let code = output.status.code().unwrap_or(1);
         let is_absent = code == ABSENT && action.starts_with("read");
-        ensure!(
-            code == 0 || is_absent,
-            "{action}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        ensure!(code == 0 || is_absent, "{action}: {}", String::from_utf8_lossy(&output.stderr));
         Ok((code, String::from_utf8(output.stdout)?.trim().to_owned()))
     }
 }

@@ -44,18 +44,8 @@ impl Authority {
     }
 
     /// The same, but it may ask the name server on another port instead of its own.
-    pub(super) async fn start_with(
-        cluster: &DevProcess,
-        life_seconds: u64,
-        name_server: Option<u16>,
-    ) -> Result<Self> {
-        Self::launch(
-            cluster,
-            (PortRange::take()?, cluster.router()?.port()),
-            life_seconds,
-            name_server,
-        )
-        .await
+    pub(super) async fn start_with(cluster: &DevProcess, life_seconds: u64, name_server: Option<u16>) -> Result<Self> {
+        Self::launch(cluster, (PortRange::take()?, cluster.router()?.port()), life_seconds, name_server).await
     }
 
     /// One with the proxies of `front.py` before itself and before the router.
@@ -66,23 +56,15 @@ impl Authority {
         let mut authority = Self::launch(cluster, (ports, public[1]), 90 * 24 * 3600, None).await?;
         let dir = authority.directory.path();
         fs::write(dir.join("front.py"), include_str!("front.py"))?;
-        let arguments =
-            [acme, public[0], cluster.router()?.port(), public[1]].map(|port| port.to_string());
+        let arguments = [acme, public[0], cluster.router()?.port(), public[1]].map(|port| port.to_string());
         authority.processes.push(run(
             dir,
             "python3",
             &[&["front.py"][..], &arguments.each_ref().map(String::as_str)].concat(),
         )?);
-        let is_listening = || async {
-            tokio::net::TcpStream::connect(("127.0.0.1", public[0]))
-                .await
-                .ok()
-        };
+        let is_listening = || async { tokio::net::TcpStream::connect(("127.0.0.1", public[0])).await.ok() };
         eventually("the proxies listen", is_listening).await?;
-        Ok(Self {
-            public,
-            ..authority
-        })
+        Ok(Self { public, ..authority })
     }
 
     /// True if an order that passed the proxy named the certificate that it replaces.
@@ -98,11 +80,7 @@ impl Authority {
     ) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let dir = directory.path();
-        let generated = Command::new("sh")
-            .args(["-ec", OWN_CERTIFICATE])
-            .current_dir(dir)
-            .output()
-            .await?;
+        let generated = Command::new("sh").args(["-ec", OWN_CERTIFICATE]).current_dir(dir).output().await?;
         ensure!(generated.status.success(), "{generated:?}");
         let [acme, management, dns, records] = first(&ports);
         let config = json!({ "pebble": {
@@ -129,24 +107,13 @@ impl Authority {
         let names = names.iter().flat_map(|(flag, value)| [*flag, value]);
         let server = format!("127.0.0.1:{}", name_server.unwrap_or(dns));
         let pebble = ["-config", "config.json", "-dnsserver", &server];
-        let processes = vec![
-            run(dir, "pebble-challtestsrv", &names.collect::<Vec<_>>())?,
-            run(dir, "pebble", &pebble)?,
-        ];
+        let processes =
+            vec![run(dir, "pebble-challtestsrv", &names.collect::<Vec<_>>())?, run(dir, "pebble", &pebble)?];
         for port in [acme, management, records] {
-            let is_listening = || async move {
-                tokio::net::TcpStream::connect(("127.0.0.1", port))
-                    .await
-                    .ok()
-            };
+            let is_listening = || async move { tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok() };
             eventually("the authority listens", is_listening).await?;
         }
-        Ok(Self {
-            directory,
-            ports,
-            public: [acme, router],
-            processes,
-        })
+        Ok(Self { directory, ports, public: [acme, router], processes })
     }
 
     /// Has the cluster's certificates signed here.

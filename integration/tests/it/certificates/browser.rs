@@ -30,16 +30,10 @@ pub(super) async fn opens(root: &str, url: Url, words: &str) -> Result<()> {
     let file = home.path().join("root.pem");
     fs::write(&file, root)?;
     let store = format!("sql:{}", trusted.display());
-    let created = Command::new("certutil")
-        .args(["-N", "--empty-password", "-d", &store])
-        .output()
-        .await?;
+    let created = Command::new("certutil").args(["-N", "--empty-password", "-d", &store]).output().await?;
     ensure!(created.status.success(), "{created:?}");
-    let trusting = Command::new("certutil")
-        .args(["-A", "-n", "test", "-t", "C,,", "-d", &store, "-i"])
-        .arg(file)
-        .output()
-        .await?;
+    let trusting =
+        Command::new("certutil").args(["-A", "-n", "test", "-t", "C,,", "-d", &store, "-i"]).arg(file).output().await?;
     ensure!(trusting.status.success(), "{trusting:?}");
 
     let mut browser = Command::new("chromium");
@@ -50,9 +44,7 @@ pub(super) async fn opens(root: &str, url: Url, words: &str) -> Result<()> {
     }
     let profile = home.path().join("profile");
     browser.arg(format!("--user-data-dir={}", profile.display()));
-    browser
-        .args(["--dump-dom", url.as_str()])
-        .kill_on_drop(true);
+    browser.args(["--dump-dom", url.as_str()]).kill_on_drop(true);
     let mut output = browser.output().await?;
     // Chromium gives up if an interface of the machine changes, and other tests create them for own networks.
     for _ in 1..LOADS_MAX {

@@ -15,13 +15,11 @@ use super::{ANY, SHOP, until};
 /// The TSIG key, in base64.
 pub(crate) const KEY: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0IHpvbmUsIDMyIGJ5dGU=";
 /// Another client is waiting for the TXT record.
-const ZONE: &str = "$TTL 60\n@ SOA ns admin 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\n_acme-challenge.shops TXT foreign\n";
+const ZONE: &str =
+    "$TTL 60\n@ SOA ns admin 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\n_acme-challenge.shops TXT foreign\n";
 
 async fn set(dev: &DevProcess, words: &str, secret: &str) -> Result<PmOutput> {
-    let arguments: Vec<&str> = ["cert", "dns"]
-        .into_iter()
-        .chain(words.split(' '))
-        .collect();
+    let arguments: Vec<&str> = ["cert", "dns"].into_iter().chain(words.split(' ')).collect();
     PmOutput::with_input(&dev.config_home(), &arguments, secret).await
 }
 
@@ -58,13 +56,8 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
     let records = async || {
         let mut query = tokio::process::Command::new("kdig");
         query.args(["@127.0.0.1", "+tcp", "+short", "-p", &port.to_string()]);
-        let output = query
-            .args(["_acme-challenge.shops.example.test", "TXT"])
-            .output()
-            .await;
-        String::from_utf8(output.ok()?.stdout)
-            .ok()
-            .filter(|found| !found.is_empty())
+        let output = query.args(["_acme-challenge.shops.example.test", "TXT"]).output().await;
+        String::from_utf8(output.ok()?.stdout).ok().filter(|found| !found.is_empty())
     };
     eventually("the zone is loaded", records).await?;
     let authority = Authority::start_with(&dev, 3600, Some(port)).await?;
@@ -73,24 +66,15 @@ async fn a_wildcard_gets_its_certificate_through_signed_updates() -> Result<()> 
     let words = format!("Example.test RFC2136 --server 127.0.0.1:{port} --key-id acme");
     let refused = set(&dev, &words, "d3Jvbmc=").await?.failure()?;
     set(&dev, &words, &format!("{KEY}\r\n")).await?.success()?;
-    eventually("the sample is there", || async {
-        dev.application("hello").await.ok()
-    })
-    .await?;
+    eventually("the sample is there", || async { dev.application("hello").await.ok() }).await?;
     dev.pm(&["domain", "add", "hello", ANY]).await?.success()?;
 
     ensure!(refused.stderr.contains("check the key"), "{refused:?}");
-    eventually("the wildcard has a certificate", || async {
-        until(&dev, ANY).await.ok()?
-    })
-    .await?;
+    eventually("the wildcard has a certificate", || async { until(&dev, ANY).await.ok()? }).await?;
     ensure!(records().await.as_deref() == Some("\"foreign\"\n"));
     // X13: no request for this name would reach a router.
     dev.pm(&["domain", "add", "hello", SHOP]).await?.success()?;
-    eventually("the name has a certificate", || async {
-        until(&dev, SHOP).await.ok()?
-    })
-    .await?;
+    eventually("the name has a certificate", || async { until(&dev, SHOP).await.ok()? }).await?;
     dev.mark_passed();
     Ok(())
 }
@@ -100,58 +84,30 @@ async fn dns_records_are_added_and_removed_without_touching_unrelated_ones() -> 
     let moto = need::MOTO.path().join("python");
     let (dev, ports) = (DevProcess::start().await?, PortRange::take()?);
     let port = *ports.ports().start();
-    let script = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/it/certificates/providers.py"
-    );
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/certificates/providers.py");
     let mut servers = tokio::process::Command::new(moto);
-    let servers = servers
-        .args([script, &port.to_string()])
-        .current_dir(dev.directory());
+    let servers = servers.args([script, &port.to_string()]).current_dir(dev.directory());
     let _servers = servers.kill_on_drop(true).spawn()?;
     wait_for_port(port).await?;
 
-    for (provider, port) in [
-        ("cloudflare", port),
-        ("hetzner", port),
-        ("route53 --key-id AKIA1", port + 1),
-    ] {
+    for (provider, port) in [("cloudflare", port), ("hetzner", port), ("route53 --key-id AKIA1", port + 1)] {
         let words = |zone| format!("{zone} {provider} --endpoint http://127.0.0.1:{port}");
-        set(&dev, &words("example.test"), "right-4711")
-            .await?
-            .success()?;
-        let refused = set(&dev, &words("other.test"), "right-4711")
-            .await?
-            .failure()?;
+        set(&dev, &words("example.test"), "right-4711").await?.success()?;
+        let refused = set(&dev, &words("other.test"), "right-4711").await?.failure()?;
         ensure!(refused.stderr.contains("zone"), "{refused:?}");
     }
     let words = format!("example.test cloudflare --endpoint http://127.0.0.1:{port}");
     let refused = set(&dev, &words, "wrong-4711").await?.failure()?.stderr;
 
-    ensure!(
-        refused.contains("Invalid access token") && !refused.contains("4711"),
-        "{refused}"
-    );
-    let history = reqwest::Client::builder()
-        .no_proxy()
-        .build()?
-        .get(format!("http://127.0.0.1:{port}/history"));
+    ensure!(refused.contains("Invalid access token") && !refused.contains("4711"), "{refused}");
+    let history = reqwest::Client::builder().no_proxy().build()?.get(format!("http://127.0.0.1:{port}/history"));
     let history: Vec<String> = history.send().await?.json().await?;
-    let expected = ["cloudflare", "hetzner", "route53"].map(|name| {
-        [
-            format!(r#"{name}: "foreign" "paasmaker-test""#),
-            format!(r#"{name}: "foreign""#),
-        ]
-    });
+    let expected = ["cloudflare", "hetzner", "route53"]
+        .map(|name| [format!(r#"{name}: "foreign" "paasmaker-test""#), format!(r#"{name}: "foreign""#)]);
     ensure!(history == expected.concat(), "{history:?}");
     ensure!(dev.pm(&["cert", "dns"]).await?.stdout.contains("route53"));
     set(&dev, "example.test none", "").await?.success()?;
-    ensure!(
-        !dev.pm(&["cert", "dns"])
-            .await?
-            .stdout
-            .contains("example.test")
-    );
+    ensure!(!dev.pm(&["cert", "dns"]).await?.stdout.contains("example.test"));
     dev.mark_passed();
     Ok(())
 }

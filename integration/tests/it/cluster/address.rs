@@ -28,9 +28,7 @@ async fn start_autodetecting() -> Result<NamespaceCluster> {
 async fn wait_unreachable(cluster: &NamespaceCluster, machine: u8) -> Result<String> {
     let needle = format!(" on node {} ", cluster.node(machine)?);
     let other = cluster.pacemakers_except(&[machine])[0];
-    cluster
-        .reports(other, &[&needle, "cannot be reached from"])
-        .await
+    cluster.reports(other, &[&needle, "cannot be reached from"]).await
 }
 
 #[tokio::test]
@@ -54,9 +52,7 @@ async fn machine_whose_address_changes_is_found_without_a_restart() -> Result<()
         load.wait_for(REQUESTS).await?;
 
         let moved = Instant::now();
-        cluster
-            .network
-            .readdress(machine, machine + ADDRESS_OFFSET)?;
+        cluster.network.readdress(machine, machine + ADDRESS_OFFSET)?;
 
         cluster.answers_through(&[machine], "web").await?;
         let served = moved.elapsed();
@@ -83,10 +79,7 @@ async fn machine_whose_address_changes_is_found_without_a_restart() -> Result<()
         cluster.wait_healthy().await?;
         println!("all was well after {:?}", moved.elapsed());
     }
-    ensure!(
-        before == placements(&cluster).await?,
-        "something was restarted"
-    );
+    ensure!(before == placements(&cluster).await?, "something was restarted");
 
     // What was found last is where the next start begins.
     cluster.end_agent(follower).await?;
@@ -109,9 +102,7 @@ async fn wrong_configured_address_is_reported_and_can_be_corrected() -> Result<(
     load.wait_for(REQUESTS).await?;
 
     let moved = Instant::now();
-    cluster
-        .network
-        .readdress(machine, machine + ADDRESS_OFFSET)?;
+    cluster.network.readdress(machine, machine + ADDRESS_OFFSET)?;
     let output = wait_unreachable(&cluster, machine).await?;
     println!("after {:?}: {output}", moved.elapsed());
     cluster.wait_for_exactly("web", 3, &[machine]).await?;
@@ -145,18 +136,11 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
     let explains = async |verb| {
         eventually(&format!("`pm {verb}` names the cause"), || async {
             let output = cluster.pm(&[verb, "web"]).await.ok()?.success().ok()?;
-            output
-                .stdout
-                .contains("cannot be reached from")
-                .then_some(())
+            output.stdout.contains("cannot be reached from").then_some(())
         })
         .await
     };
-    let (text, (), ()) = tokio::try_join!(
-        wait_unreachable(&cluster, machine),
-        explains("status"),
-        explains("why")
-    )?;
+    let (text, (), ()) = tokio::try_join!(wait_unreachable(&cluster, machine), explains("status"), explains("why"))?;
     println!("after {:?}: {text}", cut_at.elapsed());
     cluster.wait_for_exactly("web", 1, &[machine]).await?;
     cluster.answers_through(&others, "web").await?;
@@ -164,10 +148,7 @@ async fn instances_behind_a_closed_port_range_are_replaced() -> Result<()> {
     load.wait_for(REQUESTS).await?;
     let tally = load.stop().await;
 
-    println!(
-        "answered again after {answered:?}; {} requests failed meanwhile: {:?}",
-        tally.failed, tally.failures
-    );
+    println!("answered again after {answered:?}; {} requests failed meanwhile: {:?}", tally.failed, tally.failures);
     check_speed("the replacement", answered, Duration::from_secs(60));
     cluster.wait_healthy().await?;
     // Its machine is the emptiest, and avoided; a leader that does not know why finds out.

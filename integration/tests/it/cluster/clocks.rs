@@ -24,10 +24,7 @@ async fn commits_continue_when_a_pacemakers_clock_jumps() -> Result<()> {
         let set = if is_leader { leader } else { others[0] };
 
         cluster.set_clock(set, ahead)?;
-        history
-            .wait_for(20)
-            .await
-            .with_context(|| format!("the leader's: {is_leader}; by {ahead} s"))?;
+        history.wait_for(20).await.with_context(|| format!("the leader's: {is_leader}; by {ahead} s"))?;
         cluster.set_clock(set, 0)?;
 
         history.wait_for(10).await?;

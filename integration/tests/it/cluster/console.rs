@@ -35,13 +35,8 @@ impl Page {
         lasts(self.open_delay).await;
         loop {
             let request = self.client.get(&self.url);
-            let request = request
-                .header("cookie", &self.cookie)
-                .header("last-event-id", &last_event);
-            let answer = request
-                .send()
-                .await
-                .and_then(reqwest::Response::error_for_status);
+            let request = request.header("cookie", &self.cookie).header("last-event-id", &last_event);
+            let answer = request.send().await.and_then(reqwest::Response::error_for_status);
             // No pacemaker answers for a moment.
             let Ok(mut answer) = answer else {
                 lasts(retry).await;
@@ -74,20 +69,13 @@ impl Page {
         let digits = number.split(|one: char| !one.is_ascii_digit()).next();
         let number: u64 = digits.context("a round has a number")?.parse()?;
         let before = self.last_shown.swap(number, Ordering::Relaxed);
-        ensure!(
-            before == 0 || number == before + 1,
-            "after line {before} came line {number}"
-        );
+        ensure!(before == 0 || number == before + 1, "after line {before} came line {number}");
         Ok(())
     }
 }
 
 /// Waits until each page has shown this line; fails when one has ended.
-async fn wait_all_shown(
-    pages: &[Arc<AtomicU64>],
-    shows: &mut JoinSet<Result<()>>,
-    line: u64,
-) -> Result<()> {
+async fn wait_all_shown(pages: &[Arc<AtomicU64>], shows: &mut JoinSet<Result<()>>, line: u64) -> Result<()> {
     eventually("every open page goes on", || async {
         let caught_up = |last_shown: &Arc<AtomicU64>| last_shown.load(Ordering::Relaxed) >= line;
         pages.iter().all(caught_up).then_some(())
@@ -144,9 +132,7 @@ async fn miss_no_line(count: u64) -> Result<()> {
     cluster.pm(&often).await?.success()?;
     cluster.pm(&["deploy", worker]).await?.success()?;
     let id = cluster.application("worker").await?.id;
-    let create = [
-        "token", "create", "screen", "--role", "viewer", "--format", "json",
-    ];
+    let create = ["token", "create", "screen", "--role", "viewer", "--format", "json"];
     let created = cluster.pm(&create).await?.success()?.stdout;
     let created: serde_json::Value = serde_json::from_str(&created)?;
     let token = created["token"].as_str().context("a token is made")?;
@@ -171,10 +157,7 @@ async fn miss_no_line(count: u64) -> Result<()> {
     for _ in 0..2 {
         let leader = cluster.leader().await?;
         cluster.kill_agent(leader)?;
-        let newest = pages
-            .iter()
-            .map(|last_shown| last_shown.load(Ordering::Relaxed))
-            .max();
+        let newest = pages.iter().map(|last_shown| last_shown.load(Ordering::Relaxed)).max();
         wait_all_shown(&pages, &mut shows, newest.unwrap_or_default() + 3).await?;
         // The cluster changes as before.
         let change = ["env", "set", "another", &format!("LEADER={leader}")];

@@ -12,14 +12,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 /// Five pacemakers, so that two can be wrong at once, and the machine that is called.
-const MACHINES: [&str; 6] = [
-    "pacemaker",
-    "pacemaker",
-    "pacemaker",
-    "pacemaker",
-    "pacemaker",
-    "heart",
-];
+const MACHINES: [&str; 6] = ["pacemaker", "pacemaker", "pacemaker", "pacemaker", "pacemaker", "heart"];
 const APP: &str = "chores";
 /// What is done before the minute takes less, also on two busy cores.
 const PREPARATION: Duration = Duration::from_secs(35);
@@ -38,18 +31,8 @@ fn cron_app(slot: Slot) -> Result<Receiver> {
     let at = slot.runspec();
     for number in 0..CRONS_PER_KIND {
         receiver
-            .cron(
-                &format!("quick-{number}"),
-                &at,
-                &format!("/ok?{number}"),
-                &json!({}),
-            )?
-            .cron(
-                &format!("once-{number}"),
-                &at,
-                &format!("/hold?once-{number}"),
-                &json!({}),
-            )?
+            .cron(&format!("quick-{number}"), &at, &format!("/ok?{number}"), &json!({}))?
+            .cron(&format!("once-{number}"), &at, &format!("/hold?once-{number}"), &json!({}))?
             .cron(
                 &format!("again-{number}"),
                 &at,
@@ -97,25 +80,16 @@ async fn each_cron_runs_exactly_once_despite_leader_failures() -> Result<()> {
     // Then the one dies that waits for the answers; its supervisor starts it again.
     let running = runs.iter().filter(|run| run.state == CronRunState::Running);
     let running: Vec<CronRunView> = running.cloned().collect();
-    let (node, _) = by_node(&running)
-        .into_iter()
-        .max_by_key(|(_, count)| *count)
-        .context("one waits")?;
+    let (node, _) = by_node(&running).into_iter().max_by_key(|(_, count)| *count).context("one waits")?;
     let killed = cluster.machine_of(NodeId(node))?;
     cluster.kill_agent(killed)?;
     let survivors = cluster.pacemakers_except(&[killed]);
     cluster.leader_among(&survivors).await?;
     cluster.start_agent(killed)?;
-    for run in running
-        .iter()
-        .filter(|run| run.node == Some(NodeId(node)) && is(run, "again"))
-    {
+    for run in running.iter().filter(|run| run.node == Some(NodeId(node)) && is(run, "again")) {
         eventually("what is to be tried again is", || async {
             let calls = receiver.calls().ok()?;
-            calls
-                .iter()
-                .any(|call| call.run == run.id.0 && call.attempt == 2)
-                .then_some(())
+            calls.iter().any(|call| call.run == run.id.0 && call.attempt == 2).then_some(())
         })
         .await
         .with_context(|| format!("{run:?}"))?;
@@ -124,10 +98,7 @@ async fn each_cron_runs_exactly_once_despite_leader_failures() -> Result<()> {
 
     let runs = every_run_has_ended(&cluster, &survivors).await?;
     records_agree(&runs, &receiver.calls()?, slot)?;
-    for run in runs
-        .iter()
-        .filter(|run| run.node == Some(NodeId(node)) && is(run, "once"))
-    {
+    for run in runs.iter().filter(|run| run.node == Some(NodeId(node)) && is(run, "once")) {
         ensure!(run.state == CronRunState::Lost, "{run:?}");
     }
     cluster.wait_all_joined().await?;
@@ -161,10 +132,7 @@ async fn every_cron_has_its_run(
     .with_context(|| format!("{:?}", receiver.calls()))
 }
 
-async fn every_run_has_ended(
-    cluster: &NamespaceCluster,
-    machines: &[u8],
-) -> Result<Vec<CronRunView>> {
+async fn every_run_has_ended(cluster: &NamespaceCluster, machines: &[u8]) -> Result<Vec<CronRunView>> {
     eventually("every run has ended", || async {
         let runs = runs_of(cluster, machines).await.ok()?;
         runs.iter().all(|run| run.state.is_final()).then_some(runs)
@@ -201,28 +169,15 @@ fn records_agree(runs: &[CronRunView], calls: &[Call], slot: Slot) -> Result<()>
         match run.state {
             CronRunState::Succeeded => {
                 let last = arrived.last().with_context(|| format!("{run:?}"))?;
-                ensure!(
-                    last.attempt == run.attempts && last.status == Some(200),
-                    "{last:?}"
-                );
+                ensure!(last.attempt == run.attempts && last.status == Some(200), "{last:?}");
             }
             CronRunState::Lost => ensure!(!is(run, "again"), "{run:?}"),
             _ => bail!("{run:?}, {arrived:?}"),
         }
     }
     let known: BTreeSet<u64> = runs.iter().map(|run| run.id.0).collect();
-    ensure!(
-        calls.iter().all(|call| known.contains(&call.run)),
-        "{calls:?}"
-    );
-    let delays = calls
-        .iter()
-        .map(|call| call.started.saturating_sub(slot.real_ms()));
-    println!(
-        "{} runs, {} calls, the first {:?} ms after the minute",
-        runs.len(),
-        calls.len(),
-        delays.min()
-    );
+    ensure!(calls.iter().all(|call| known.contains(&call.run)), "{calls:?}");
+    let delays = calls.iter().map(|call| call.started.saturating_sub(slot.real_ms()));
+    println!("{} runs, {} calls, the first {:?} ms after the minute", runs.len(), calls.len(), delays.min());
     Ok(())
 }

@@ -20,10 +20,7 @@ const MEBIBYTES: u64 = 640;
 async fn start() -> Result<NamespaceCluster> {
     let cluster = NamespaceCluster::start_realistic(&THREE, 3, MEBIBYTES).await?;
     let observer = cluster.network.observer().to_string();
-    cluster
-        .pm(&["cluster", "firewall", "allow", &observer])
-        .await?
-        .success()?;
+    cluster.pm(&["cluster", "firewall", "allow", &observer]).await?.success()?;
     Ok(cluster)
 }
 
@@ -32,10 +29,7 @@ async fn server_location(cluster: &NamespaceCluster) -> Result<(u8, String)> {
     let instances = cluster.instances("db.shop").await?;
     let server = instances.iter().find(|instance| instance.pid.is_some());
     let server = server.context("the server runs")?;
-    let (machine, port) = (
-        cluster.machine_of(server.node)?,
-        server.port.context("it has a port")?,
-    );
+    let (machine, port) = (cluster.machine_of(server.node)?, server.port.context("it has a port")?);
     let instances = cluster.instances("shop").await?;
     let running = instances.iter().rfind(|instance| instance.pid.is_some());
     let running = running.context("the application runs")?.id.to_string();
@@ -79,17 +73,11 @@ async fn protect_shop(cluster: &NamespaceCluster) -> Result<()> {
     let client = cluster.client()?;
     invite(&client).await?;
     accept_invitation(&client).await?;
-    cluster
-        .pm(&["protect", "shop", "--approver", "laura"])
-        .await?
-        .success()?;
+    cluster.pm(&["protect", "shop", "--approver", "laura"]).await?.success()?;
     // Root on a pacemaker's machine needs no approval.
     let data = cluster.agent_data_dir(1).display().to_string();
     let as_root = ["protect", "--approver", "laura", "--data-dir", &data];
-    cluster
-        .run_on(1, &integration::pm_program()?.to_string_lossy(), &as_root)
-        .await?
-        .success()?;
+    cluster.run_on(1, &integration::pm_program()?.to_string_lossy(), &as_root).await?.success()?;
     Ok(())
 }
 
@@ -110,40 +98,20 @@ mod soak {
     async fn protected_database_returns_to_a_point_after_losing_its_machine() -> Result<()> {
         require(&[need::POSTGRES]);
         let mut cluster = start().await?;
-        cluster
-            .deploy(&application("shop", POSTGRES, "true")?)
-            .await?;
+        cluster.deploy(&application("shop", POSTGRES, "true")?).await?;
         let (machine, url) = server_location(&cluster).await?;
         let client = cluster.client_of(machine % 3 + 1)?;
         let shop = cluster.application("shop").await?.id;
         let names = (shop, "db".parse()?);
-        let archived = async || {
-            client
-                .get(&ARCHIVE, names.clone(), &NoQuery {})
-                .await
-                .ok()?
-                .windows
-                .pop()
-        };
-        cluster
-            .pm(&["service", "backup", "shop", "db", "--every", "6h"])
-            .await?
-            .success()?;
+        let archived = async || client.get(&ARCHIVE, names.clone(), &NoQuery {}).await.ok()?.windows.pop();
+        cluster.pm(&["service", "backup", "shop", "db", "--every", "6h"]).await?.success()?;
         eventually("the archive has begun", archived).await?;
-        query(&url, "CREATE TABLE orders AS SELECT 7")
-            .await
-            .context("the database answers")?;
+        query(&url, "CREATE TABLE orders AS SELECT 7").await.context("the database answers")?;
         protect_shop(&cluster).await?;
         let wreck = "psql \"$DATABASE_URL\" -c 'DROP TABLE orders'";
-        cluster
-            .pm(&["run", "shop", "--", "sh", "-c", wreck])
-            .await?
-            .success()?;
+        cluster.pm(&["run", "shop", "--", "sh", "-c", wreck]).await?.success()?;
         // The second point makes the cluster archive the damage too.
-        cluster
-            .pm(&["run", "shop", "--", "true"])
-            .await?
-            .success()?;
+        cluster.pm(&["run", "shop", "--", "true"]).await?.success()?;
         let point = client.get(&VIEW, shop, &NoQuery {}).await?.points.remove(1);
         eventually("the archive has both points", || async {
             archived().await.filter(|window| window.until >= point.at)
@@ -154,17 +122,11 @@ mod soak {
         cluster.lose_power(&[machine]).await?;
         // An attempt before the cluster has given up the machine's instances fails, and uses up its approval.
         eventually("the machine is removed", || async {
-            let output = cluster
-                .pm(&["node", "remove", &node, "--lose-data"])
-                .await
-                .ok()?;
+            let output = cluster.pm(&["node", "remove", &node, "--lose-data"]).await.ok()?;
             if output.stderr.contains("/approvals/") {
                 approve(&client, PASSWORD).await.ok()?;
             }
-            output
-                .success()
-                .inspect_err(|error| eprintln!("{error}"))
-                .ok()
+            output.success().inspect_err(|error| eprintln!("{error}")).ok()
         })
         .await?;
         // This needs no approval if the first scheduled backup was complete before the loss.
@@ -183,9 +145,7 @@ mod soak {
     async fn database_survives_power_loss_and_is_restored_after_losing_its_machine() -> Result<()> {
         require(&[need::POSTGRES]);
         let mut cluster = start().await?;
-        cluster
-            .deploy(&application("shop", POSTGRES, COUNT_IN_POSTGRES)?)
-            .await?;
+        cluster.deploy(&application("shop", POSTGRES, COUNT_IN_POSTGRES)?).await?;
         let (machine, url) = server_location(&cluster).await?;
         let writer = Writer::start(&url).await?;
         writer.wait_for_writes(5).await?;
@@ -202,10 +162,7 @@ mod soak {
 
         let (machine, url) = move_server(&cluster, machine, &url).await?;
 
-        cluster
-            .pm(&["service", "backup", "shop"])
-            .await?
-            .success()?;
+        cluster.pm(&["service", "backup", "shop"]).await?.success()?;
         let count = "SELECT count(*) FROM writes";
         let written = query(&url, count).await.context("the database answers")?;
         cluster.lose_power(&[machine]).await?;
@@ -215,11 +172,7 @@ mod soak {
         let names_it = refused.contains("shop") && refused.contains("--lose-data");
         assert!(names_it, "{refused}");
         give_up(&cluster, &node).await?;
-        let output = cluster
-            .pm(&["cluster", "status"])
-            .await?
-            .completed()?
-            .stdout;
+        let output = cluster.pm(&["cluster", "status"]).await?.completed()?.stdout;
         assert!(output.contains("`db` of `shop`"), "{output}");
 
         // The machine comes back after all.
@@ -233,10 +186,7 @@ mod soak {
 
         cluster.lose_power(&[machine]).await?;
         give_up(&cluster, &node).await?;
-        cluster
-            .pm(&["service", "restore", "shop", "--yes"])
-            .await?
-            .success()?;
+        cluster.pm(&["service", "restore", "shop", "--yes"]).await?.success()?;
         let (other, url) = eventually("the application gets another server", || async {
             let found = server_location(&cluster).await.ok()?;
             (found.1 != url).then_some(found)
@@ -252,24 +202,17 @@ mod soak {
     async fn database_of_a_lost_machine_is_recovered_to_an_archived_time() -> Result<()> {
         require(&[need::POSTGRES]);
         let mut cluster = start().await?;
-        cluster
-            .deploy(&application("shop", POSTGRES, "true")?)
-            .await?;
+        cluster.deploy(&application("shop", POSTGRES, "true")?).await?;
         let (machine, url) = server_location(&cluster).await?;
         cluster.pm(&SCHEDULE).await?.success()?;
         let archived = || async {
-            let output = cluster
-                .pm(&["service", "show", "shop", "--format", "json"])
-                .await;
+            let output = cluster.pm(&["service", "show", "shop", "--format", "json"]).await;
             let output: serde_json::Value = output.ok()?.json().ok()?;
             output["archive"]["windows"][0]["until"].as_u64()
         };
         eventually("the archive has begun", archived).await?;
         let snapshot = Snapshot::between_writes(&url).await?;
-        eventually("the time is archived", || async {
-            (archived().await? >= snapshot.time.0).then_some(())
-        })
-        .await?;
+        eventually("the time is archived", || async { (archived().await? >= snapshot.time.0).then_some(()) }).await?;
 
         cluster.lose_power(&[machine]).await?;
         give_up(&cluster, &cluster.node(machine)?.to_string()).await?;
@@ -278,10 +221,7 @@ mod soak {
         cluster.pm(&restore).await?.success()?;
 
         let (other, url) = eventually("the application has another server", || async {
-            server_location(&cluster)
-                .await
-                .ok()
-                .filter(|found| found.1 != url)
+            server_location(&cluster).await.ok().filter(|found| found.1 != url)
         })
         .await?;
         assert_ne!(other, machine);

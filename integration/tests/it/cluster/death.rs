@@ -59,11 +59,7 @@ mod gate {
         // A follower, and then whoever leads.
         for round in 0..2 {
             let leader = cluster.leader().await?;
-            let dead = if round == 0 {
-                cluster.pacemakers_except(&[leader])[0]
-            } else {
-                leader
-            };
+            let dead = if round == 0 { cluster.pacemakers_except(&[leader])[0] } else { leader };
             let alive = cluster.pacemakers_except(&[dead]);
             cluster.answers_through(&alive, "web").await?;
             let load = cluster.load(alive[0], "web", 2);
@@ -87,10 +83,7 @@ mod gate {
             let mended = Instant::now();
             cluster.network.plug(dead)?;
             cluster.has_servers(3).await?;
-            println!(
-                "round {round}: exactly three {:?} after the return",
-                mended.elapsed()
-            );
+            println!("round {round}: exactly three {:?} after the return", mended.elapsed());
             cluster.answers_through(&[1, 2, 3], "web").await?;
         }
         cluster.mark_passed();

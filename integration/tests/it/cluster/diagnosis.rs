@@ -14,10 +14,7 @@ async fn slow_application_is_diagnosed_but_not_moved() -> Result<()> {
     let roles = ["pacemaker", "heart,router", "heart,router"];
     let cluster = NamespaceCluster::start(&roles).await?;
     let application = TestApp::slow_server("web")?;
-    let deployed = cluster
-        .pm(&["deploy", application.argument()?])
-        .await?
-        .success()?;
+    let deployed = cluster.pm(&["deploy", application.argument()?]).await?.success()?;
     cluster.answers_through(&[2, 3], "web").await?;
     // The pacemaker is configured with another port than the routers.
     let url = format!("http://{}:4253", cluster.host("web"));
@@ -29,48 +26,24 @@ async fn slow_application_is_diagnosed_but_not_moved() -> Result<()> {
 
     let started = std::time::Instant::now();
     let explained = async {
-        cluster
-            .reports(
-                1,
-                &["too slow for its load: scale it", "`pm scale web web=2`"],
-            )
-            .await?;
+        cluster.reports(1, &["too slow for its load: scale it", "`pm scale web web=2`"]).await?;
         for verb in ["status", "why"] {
             let output = cluster.pm(&[verb, "web"]).await?.success()?.stdout;
-            ensure!(
-                output.contains("too slow for its load: scale it"),
-                "{output}"
-            );
+            ensure!(output.contains("too slow for its load: scale it"), "{output}");
         }
         anyhow::Ok(started.elapsed())
     };
-    let (responses, known_after) = tokio::try_join!(
-        cluster.overload(5 - home, "web", OVERLOAD_SECONDS),
-        explained
-    )?;
+    let (responses, known_after) = tokio::try_join!(cluster.overload(5 - home, "web", OVERLOAD_SECONDS), explained)?;
 
-    let refused: Vec<_> = responses
-        .iter()
-        .filter(|response| response.status != 200)
-        .collect();
-    println!(
-        "{} of {} requests were refused",
-        refused.len(),
-        responses.len()
-    );
+    let refused: Vec<_> = responses.iter().filter(|response| response.status != 200).collect();
+    println!("{} of {} requests were refused", refused.len(), responses.len());
     let is_diagnosed = |response: &HttpResponse| response.text().contains("too slow for its load");
-    ensure!(
-        refused.into_iter().any(is_diagnosed),
-        "no refusal has the diagnosis"
-    );
+    ensure!(refused.into_iter().any(is_diagnosed), "no refusal has the diagnosis");
     // Until the node's report has arrived, a router cannot tell a full queue from a dead machine. There are four
     // requests each second.
     let early = usize::try_from(known_after.as_millis().div_ceil(250))?;
     for response in responses.iter().skip(early) {
-        ensure!(
-            response.status == 200 || is_diagnosed(response),
-            "{response:?}"
-        );
+        ensure!(response.status == 200 || is_diagnosed(response), "{response:?}");
     }
     ensure!(before == placements(&cluster).await?, "it was moved");
     cluster.mark_passed();
@@ -90,9 +63,7 @@ async fn bad_network_clock_skew_and_slow_disks_are_reported_with_remedies() -> R
     cluster.network.lose_packets(faulty, 20)?;
     for observer in [leader, faulty] {
         let expected = format!("loses packets between {name} and");
-        cluster
-            .reports(observer, &[&expected, "check the cable"])
-            .await?;
+        cluster.reports(observer, &[&expected, "check the cable"]).await?;
     }
     cluster.network.heal()?;
 
@@ -100,22 +71,14 @@ async fn bad_network_clock_skew_and_slow_disks_are_reported_with_remedies() -> R
     cluster.end_agent(faulty).await?;
     cluster.set_clock(faulty, TWO_DAYS)?;
     cluster.start_agent(faulty)?;
-    cluster
-        .reports(
-            leader,
-            &[&format!("clock of {name} is 2d ahead"), "timedatectl"],
-        )
-        .await?;
+    cluster.reports(leader, &[&format!("clock of {name} is 2d ahead"), "timedatectl"]).await?;
     eventually("its own log names the clock", || async {
         let log = std::fs::read_to_string(cluster.data(faulty).join("pm.log")).ok()?;
         log.contains("compare the clocks").then_some(())
     })
     .await?;
     cluster.set_clock(faulty, 0)?;
-    cluster
-        .wait_healthy()
-        .await
-        .context("after the clock was set")?;
+    cluster.wait_healthy().await.context("after the clock was set")?;
     load.stop().await.all_answered()?;
 
     let leader = cluster.leader().await?;
@@ -124,16 +87,9 @@ async fn bad_network_clock_skew_and_slow_disks_are_reported_with_remedies() -> R
         cluster.slow_down_flushes(*machine, 2)?;
     }
     let disk = format!("disk of node {} ", cluster.node(others[0])?);
-    cluster
-        .reports(leader, &[&disk, "for a write", "iostat"])
-        .await?;
+    cluster.reports(leader, &[&disk, "for a write", "iostat"]).await?;
     cluster.kill_agent(leader)?;
-    cluster
-        .reports(
-            others[0],
-            &["No pacemaker leads", "disks record votes too slowly"],
-        )
-        .await?;
+    cluster.reports(others[0], &["No pacemaker leads", "disks record votes too slowly"]).await?;
     for machine in &others {
         cluster.slow_down_flushes(*machine, 0)?;
     }

@@ -95,13 +95,8 @@ async fn pacemaker_whose_disk_fails_stops_without_losing_acknowledged_writes() -
         cluster.fail_disk(victim)?;
         // It takes no part with what it cannot write; a service would start it again.
         cluster.agent_ends(victim).await?;
-        println!(
-            "the leader's: {is_leader}; its pacemaker ended after {:?}",
-            failed.elapsed()
-        );
-        cluster
-            .leader_among(&cluster.pacemakers_except(&[victim]))
-            .await?;
+        println!("the leader's: {is_leader}; its pacemaker ended after {:?}", failed.elapsed());
+        cluster.leader_among(&cluster.pacemakers_except(&[victim])).await?;
         history.wait_for(10).await?;
         // The tunnel outlives the agent, and has files of the disk open.
         cluster.network.cut_power(&[victim])?;
@@ -121,10 +116,7 @@ async fn cluster_continues_without_a_pacemaker_whose_log_is_damaged() -> Result<
     let leader = cluster.leader().await?;
     let damaged = cluster.pacemakers_except(&[leader])[0];
     let others = cluster.pacemakers_except(&[damaged]);
-    let rest: Vec<_> = others
-        .iter()
-        .map(|machine| cluster.client_of(*machine))
-        .collect::<Result<_>>()?;
+    let rest: Vec<_> = others.iter().map(|machine| cluster.client_of(*machine)).collect::<Result<_>>()?;
     let history = History::start(&rest, &HistoryOptions::steady("kept"));
     history.wait_for(20).await?;
 
@@ -183,18 +175,9 @@ async fn stalled_follower_disk_does_not_slow_down_writes() -> Result<()> {
     let before = record.median(started, stalled).context("writes before")?;
     let stall_median = record.median(stalled, slowed_at).context("writes during")?;
     let slow_median = record.median(slowed_at, ended).context("writes during")?;
-    println!(
-        "median {before:?} before, {stall_median:?} beside a stalled disk, {slow_median:?} beside a slow one"
-    );
-    ensure!(
-        stall_median.max(slow_median) < STALLED / 2,
-        "writes waited for the disk"
-    );
-    check_speed(
-        "the median write",
-        stall_median.max(slow_median),
-        MAX_LATENCY,
-    );
+    println!("median {before:?} before, {stall_median:?} beside a stalled disk, {slow_median:?} beside a slow one");
+    ensure!(stall_median.max(slow_median) < STALLED / 2, "writes waited for the disk");
+    check_speed("the median write", stall_median.max(slow_median), MAX_LATENCY);
     let current_leader = cluster.leader().await?;
     let changes = cluster.term(current_leader).await?.saturating_sub(term);
     ensure!(changes <= CHANGES_MAX, "{changes} terms went by");
@@ -253,10 +236,7 @@ async fn knows_all_pacemakers(cluster: &NamespaceCluster) -> Result<()> {
 
 async fn wait_writable(cluster: &NamespaceCluster) -> Result<()> {
     let created = || async {
-        let created = cluster
-            .pm(&["workspace", "create", "one-more"])
-            .await
-            .ok()?;
+        let created = cluster.pm(&["workspace", "create", "one-more"]).await.ok()?;
         (created.code == Some(0)).then_some(())
     };
     eventually("changes are taken again", created).await
@@ -277,10 +257,7 @@ async fn cluster_keeps_running_with_full_disks() -> Result<()> {
 
     // One disk is full, of a follower and then of the leader: everything goes on, with another leader.
     let mut records = Vec::new();
-    for (full, body) in [
-        (cluster.pacemakers_except(&[first])[0], "two"),
-        (first, "three"),
-    ] {
+    for (full, body) in [(cluster.pacemakers_except(&[first])[0], "two"), (first, "three")] {
         cluster.fill_disk(full, 0)?;
         let filled = Instant::now();
         let options = HistoryOptions {
@@ -305,10 +282,7 @@ async fn cluster_keeps_running_with_full_disks() -> Result<()> {
         cluster.fill_disk(machine, 0)?;
     }
     let refused = cluster.pm(&["workspace", "create", "one-more"]).await?;
-    ensure!(
-        refused.code == Some(1) && refused.stderr.contains("disk"),
-        "{refused:?}"
-    );
+    ensure!(refused.code == Some(1) && refused.stderr.contains("disk"), "{refused:?}");
     for load in loads {
         load.wait_for(100).await?;
         load.stop().await.all_answered()?;
@@ -321,10 +295,7 @@ async fn cluster_keeps_running_with_full_disks() -> Result<()> {
     wait_writable(&cluster).await?;
 
     for machine in [1, 2, 3] {
-        ensure!(
-            cluster.crashes(machine)? == 0,
-            "the agent of {machine} has ended"
-        );
+        ensure!(cluster.crashes(machine)? == 0, "the agent of {machine} has ended");
         cluster.wait_caught_up(machine).await?;
     }
     for record in &records {

@@ -18,19 +18,15 @@ mod gate {
         let drained = cluster.machine_of(instance.node)?;
         let number = instance.node.to_string();
         let others = cluster.pacemakers_except(&[drained]);
-        let loads: Vec<_> = [drained, others[0]]
-            .map(|machine| cluster.load(machine, "web", 4))
-            .into();
+        let loads: Vec<_> = [drained, others[0]].map(|machine| cluster.load(machine, "web", 4)).into();
         for load in &loads {
             load.wait_for(50).await?;
         }
 
         cluster.pm(&["node", "drain", &number]).await?.success()?;
         cluster.wait_for_exactly("web", 4, &[drained]).await?;
-        eventually("the machine is empty", || async {
-            (cluster.servers_alive(&[drained]).ok()? == 0).then_some(())
-        })
-        .await?;
+        eventually("the machine is empty", || async { (cluster.servers_alive(&[drained]).ok()? == 0).then_some(()) })
+            .await?;
         for load in &loads {
             load.wait_for(50).await?;
         }

@@ -24,11 +24,7 @@ const TCP_PORT: u16 = 7777;
 const TUNNEL_PORT: u16 = 23_999;
 
 async fn pm(cluster: &NamespaceCluster, line: &str) -> Result<String> {
-    Ok(cluster
-        .pm(&line.split(' ').collect::<Vec<_>>())
-        .await?
-        .success()?
-        .stdout)
+    Ok(cluster.pm(&line.split(' ').collect::<Vec<_>>()).await?.success()?.stdout)
 }
 
 async fn deploy_shop(cluster: &NamespaceCluster) -> Result<()> {
@@ -41,29 +37,16 @@ async fn deploy_shop(cluster: &NamespaceCluster) -> Result<()> {
             "python3 shop.py",
             json!({ "quantity": 3, "protocol": "http1", "tcp": [TCP_PORT.to_string()] }),
         ),
-        instance_type(
-            "api",
-            "busybox httpd -f -p 9000",
-            json!({ "port": 9000, "public": false }),
-        ),
-        instance_type(
-            "worker",
-            "busybox httpd -f -p 7000",
-            json!({ "standalone": true }),
-        ),
+        instance_type("api", "busybox httpd -f -p 9000", json!({ "port": 9000, "public": false })),
+        instance_type("worker", "busybox httpd -f -p 7000", json!({ "standalone": true })),
     ];
     let services = json!([
         { "name": "db", "plugin": "paasmaker.service.postgres", "standby": true },
         { "name": "cache", "plugin": "paasmaker.service.redis" },
     ]);
-    let release =
-        json!({ "commands": ["psql \"$DATABASE_URL\" -c 'CREATE TABLE words (word text)'"] });
+    let release = json!({ "commands": ["psql \"$DATABASE_URL\" -c 'CREATE TABLE words (word text)'"] });
     cluster
-        .deploy(
-            shop.set("/instances", json!(types))?
-                .set("/services", services)?
-                .set("/application/release", release)?,
-        )
+        .deploy(shop.set("/instances", json!(types))?.set("/services", services)?.set("/application/release", release)?)
         .await?;
     wait_for_standby(cluster).await
 }
@@ -71,11 +54,7 @@ async fn deploy_shop(cluster: &NamespaceCluster) -> Result<()> {
 async fn wait_for_standby(cluster: &NamespaceCluster) -> Result<()> {
     eventually("the standby is in sync", || async {
         let services = cluster.application("shop").await.ok()?.services;
-        services
-            .into_iter()
-            .find_map(|one| one.standby)?
-            .is_in_sync
-            .then_some(())
+        services.into_iter().find_map(|one| one.standby)?.is_in_sync.then_some(())
     })
     .await
 }
@@ -92,31 +71,21 @@ async fn capture(cluster: &NamespaceCluster, machine: u8) -> Result<Child> {
         "-c",
         include_str!("encryption/capture.py"),
     ]);
-    command
-        .arg(&file)
-        .args([1, 2, 3].map(|one| cluster.network.address(one).to_string()));
+    command.arg(&file).args([1, 2, 3].map(|one| cluster.network.address(one).to_string()));
     let child = command.kill_on_drop(true).spawn()?;
     eventually("the capture runs", || async { file.exists().then_some(()) }).await?;
     Ok(child)
 }
 
 /// Sends a request through a port of the third router, until each of the three instances has responded.
-async fn send_to_all(
-    cluster: &NamespaceCluster,
-    port: u16,
-    path: &str,
-    cookie: &str,
-) -> Result<()> {
+async fn send_to_all(cluster: &NamespaceCluster, port: u16, path: &str, cookie: &str) -> Result<()> {
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {}\r\nCookie: a={cookie}\r\nConnection: close\r\n\r\n",
         cluster.host("shop")
     );
     let mut instances = BTreeSet::new();
     for _ in 0..100 {
-        let (mut stream, mut response) = (
-            TcpStream::connect((cluster.network.address(3), port)).await?,
-            String::new(),
-        );
+        let (mut stream, mut response) = (TcpStream::connect((cluster.network.address(3), port)).await?, String::new());
         stream.write_all(request.as_bytes()).await?;
         stream.read_to_string(&mut response).await?;
         ensure!(response.starts_with("HTTP/1.1 200"), "{cookie}: {response}");
@@ -130,71 +99,40 @@ async fn send_to_all(
 
 /// Sends a word on all paths, and returns those on which the captures show it.
 async fn readable_paths(cluster: &NamespaceCluster, word: &str) -> Result<Vec<&'static str>> {
-    send_to_all(
-        cluster,
-        cluster.router(3).port(),
-        &format!("/send/{word}"),
-        &format!("{word}-cookie"),
-    )
-    .await?;
+    send_to_all(cluster, cluster.router(3).port(), &format!("/send/{word}"), &format!("{word}-cookie")).await?;
     send_to_all(cluster, TCP_PORT, "/", &format!("{word}-tcp")).await?;
     // A datagram between the two capturing machines shows that they have written everything before it.
     let end = format!("{word}-end");
     let captured = eventually("the captures are complete", || async {
         cluster
-            .run_on(
-                1,
-                "bash",
-                &[
-                    "-c",
-                    &format!("echo {end} >/dev/udp/{}/9", cluster.network.address(2)),
-                ],
-            )
+            .run_on(1, "bash", &["-c", &format!("echo {end} >/dev/udp/{}/9", cluster.network.address(2))])
             .await
             .ok()?;
         let read = |machine: u8| {
             Some(
-                String::from_utf8_lossy(
-                    &fs::read(cluster.directory().join(format!("capture-{machine}"))).ok()?,
-                )
-                .into_owned(),
+                String::from_utf8_lossy(&fs::read(cluster.directory().join(format!("capture-{machine}"))).ok()?)
+                    .into_owned(),
             )
             .filter(|text| text.contains(&end))
         };
         Some(read(1)? + &read(2)?)
     })
     .await?;
-    Ok(PATHS
-        .into_iter()
-        .filter(|path| captured.contains(&format!("{word}-{path}")))
-        .collect())
+    Ok(PATHS.into_iter().filter(|path| captured.contains(&format!("{word}-{path}"))).collect())
 }
 
 async fn addresses(cluster: &NamespaceCluster, application: &str) -> Result<Vec<SocketAddr>> {
     let instances = cluster.instances(application).await?.into_iter();
     Ok(instances
-        .filter_map(|one| {
-            Some(
-                (
-                    cluster.network.address(cluster.machine_of(one.node).ok()?),
-                    one.port?,
-                )
-                    .into(),
-            )
-        })
+        .filter_map(|one| Some((cluster.network.address(cluster.machine_of(one.node).ok()?), one.port?).into()))
         .collect())
 }
 
 #[tokio::test]
-async fn captures_show_no_marker_even_without_agents_firewalls_and_valid_certificates() -> Result<()>
-{
+async fn captures_show_no_marker_even_without_agents_firewalls_and_valid_certificates() -> Result<()> {
     require(&[need::POSTGRES, need::REDIS, need::BUSYBOX]);
     let mut cluster = NamespaceCluster::start_with_clocks(&THREE).await?;
-    assert!(
-        pm(&cluster, "cluster firewall")
-            .await?
-            .contains("is encrypted")
-    );
+    assert!(pm(&cluster, "cluster firewall").await?.contains("is encrypted"));
     pm(&cluster, "cluster encrypt --off").await?;
     deploy_shop(&cluster).await?;
     let _captures = (capture(&cluster, 1).await?, capture(&cluster, 2).await?);
@@ -204,10 +142,7 @@ async fn captures_show_no_marker_even_without_agents_firewalls_and_valid_certifi
     load.wait_for(20).await?;
     pm(&cluster, "cluster encrypt").await?;
     eventually("no old connection remains", || async {
-        pm(&cluster, "cluster firewall")
-            .await
-            .ok()
-            .filter(|text| !text.contains("problem"))
+        pm(&cluster, "cluster firewall").await.ok().filter(|text| !text.contains("problem"))
     })
     .await?;
     load.stop().await.all_answered()?;
@@ -220,18 +155,13 @@ async fn captures_show_no_marker_even_without_agents_firewalls_and_valid_certifi
     }
     cluster.kill_agents(&[1, 2])?;
     for machine in [1, 2] {
-        cluster
-            .run_on(machine, "nft", &["flush", "ruleset"])
-            .await?
-            .success()?;
+        cluster.run_on(machine, "nft", &["flush", "ruleset"]).await?.success()?;
     }
     cluster.set_clock(3, 8 * 24 * 3_600)?;
     assert_eq!(readable_paths(&cluster, "alone").await?, [""; 0]);
     for address in closed {
         assert!(
-            timeout(Duration::from_millis(200), TcpStream::connect(address))
-                .await
-                .is_err(),
+            timeout(Duration::from_millis(200), TcpStream::connect(address)).await.is_err(),
             "{address} responds to strangers"
         );
     }
@@ -245,10 +175,7 @@ async fn tunnel_is_replaced_without_a_loss_and_refuses_strangers_and_removed_nod
     pm(&cluster, "cluster firewall open").await?;
     cluster.deploy(&servers(1)?).await?;
     cluster.answers_through(&[3], "web").await?;
-    let instance = addresses(&cluster, "web")
-        .await?
-        .pop()
-        .context("it has a port")?;
+    let instance = addresses(&cluster, "web").await?.pop().context("it has a port")?;
     let load = cluster.load(3, "web", 2);
     load.wait_for(20).await?;
     cluster.kill_agent(2)?;
@@ -265,18 +192,10 @@ async fn tunnel_is_replaced_without_a_loss_and_refuses_strangers_and_removed_nod
     .await?;
     tunnel.kill();
     let node = Dialer::for_role(&cluster.agent_data_dir(3).join("router"));
-    let mut open = eventually("the agent starts another tunnel", || async {
-        node.connect(instance.into()).await.ok()
-    })
-    .await?;
-    assert!(
-        node.connect(cluster.api(2).into()).await.is_ok(),
-        "other ports bypass it"
-    );
-    assert!(
-        node.connect_encrypted(cluster.api(2)).await.is_err(),
-        "it leads only to instances"
-    );
+    let mut open =
+        eventually("the agent starts another tunnel", || async { node.connect(instance.into()).await.ok() }).await?;
+    assert!(node.connect(cluster.api(2).into()).await.is_ok(), "other ports bypass it");
+    assert!(node.connect_encrypted(cluster.api(2)).await.is_err(), "it leads only to instances");
     let stranger = format!(
         "import socket, ssl\n\
          tls = ssl._create_unverified_context().wrap_socket(socket.create_connection(('{}', {TUNNEL_PORT})))\n\
@@ -285,30 +204,13 @@ async fn tunnel_is_replaced_without_a_loss_and_refuses_strangers_and_removed_nod
          except OSError: print(b'')",
         instance.ip()
     );
-    assert_eq!(
-        cluster
-            .run_on(1, "python3", &["-c", &stranger])
-            .await?
-            .success()?
-            .stdout,
-        "b''\n"
-    );
+    assert_eq!(cluster.run_on(1, "python3", &["-c", &stranger]).await?.success()?.stdout, "b''\n");
 
     cluster.kill_agent(3)?;
     let remove = format!("node remove {}", cluster.node(3)?);
-    eventually("the node is removed", || async {
-        pm(&cluster, &remove).await.ok()
-    })
-    .await?;
-    assert!(
-        timeout(Duration::from_secs(20), open.read_u8())
-            .await?
-            .is_err()
-    );
-    eventually("its certificate is refused", || async {
-        node.connect(instance.into()).await.err()
-    })
-    .await?;
+    eventually("the node is removed", || async { pm(&cluster, &remove).await.ok() }).await?;
+    assert!(timeout(Duration::from_secs(20), open.read_u8()).await?.is_err());
+    eventually("its certificate is refused", || async { node.connect(instance.into()).await.err() }).await?;
     cluster.mark_passed();
     Ok(())
 }
@@ -323,10 +225,7 @@ async fn connections_share_a_link_until_their_node_is_removed() -> Result<()> {
     web.file("index.html", &page)?;
     cluster.deploy(&web).await?;
     cluster.answers_through(&[3], "web").await?;
-    let instance = addresses(&cluster, "web")
-        .await?
-        .pop()
-        .context("it has a port")?;
+    let instance = addresses(&cluster, "web").await?.pop().context("it has a port")?;
     let node = Dialer::for_role(&cluster.agent_data_dir(3).join("router"));
 
     let mut links = BTreeSet::new();
@@ -347,14 +246,8 @@ async fn connections_share_a_link_until_their_node_is_removed() -> Result<()> {
 
     cluster.kill_agent(3)?;
     let remove = format!("node remove {}", cluster.node(3)?);
-    eventually("the node is removed", || async {
-        pm(&cluster, &remove).await.ok()
-    })
-    .await?;
-    eventually("its idle links are refused", || async {
-        node.connect(instance.into()).await.err()
-    })
-    .await?;
+    eventually("the node is removed", || async { pm(&cluster, &remove).await.ok() }).await?;
+    eventually("its idle links are refused", || async { node.connect(instance.into()).await.err() }).await?;
     cluster.mark_passed();
     Ok(())
 }

@@ -25,12 +25,7 @@ pub(crate) struct Faults(Vec<(u8, Fault)>);
 
 impl Faults {
     /// Causes a fault. A machine that is off suffers no other.
-    pub(crate) async fn inject(
-        &mut self,
-        cluster: &mut NamespaceCluster,
-        machine: u8,
-        fault: Fault,
-    ) -> Result<()> {
+    pub(crate) async fn inject(&mut self, cluster: &mut NamespaceCluster, machine: u8, fault: Fault) -> Result<()> {
         if self.0.contains(&(machine, Fault::PowerCut)) || self.0.contains(&(machine, fault)) {
             return Ok(());
         }
@@ -59,7 +54,6 @@ impl Faults {
                 Fault::CutOff | Fault::PartedFrom(_) | Fault::NoLeader => {}
             }
         }
-        off.into_iter()
-            .try_for_each(|machine| cluster.restore_power(machine))
+        off.into_iter().try_for_each(|machine| cluster.restore_power(machine))
     }
 }

@@ -13,9 +13,7 @@ const REQUESTS: u64 = 50;
 /// Waits until another machine than `old` leads, and a change is accepted there.
 async fn wait_new_leader(cluster: &NamespaceCluster, old: u8) -> Result<u8> {
     let started = Instant::now();
-    let leader = cluster
-        .leader_among(&cluster.pacemakers_except(&[old]))
-        .await?;
+    let leader = cluster.leader_among(&cluster.pacemakers_except(&[old])).await?;
     println!("machine {leader} leads after {:?}", started.elapsed());
     let refusing = cluster.client_of(old)?;
     eventually("the former leader refuses requests", || async {
@@ -23,10 +21,7 @@ async fn wait_new_leader(cluster: &NamespaceCluster, old: u8) -> Result<u8> {
         (refusal.problem()?.code == "unreachable_pacemaker").then_some(())
     })
     .await?;
-    cluster
-        .pm(&["workspace", "create", "after"])
-        .await?
-        .success()?;
+    cluster.pm(&["workspace", "create", "after"]).await?.success()?;
     Ok(leader)
 }
 
@@ -43,15 +38,10 @@ async fn a_leader_behind_a_firewall_hands_over_and_nothing_moves() -> Result<()>
     let leader = wait_new_leader(&cluster, old).await?;
     let node = cluster.node(old)?;
     let api = format!("The API of node {node} ");
-    cluster
-        .reports(leader, &[&api, "ufw allow 4250/tcp"])
-        .await?;
+    cluster.reports(leader, &[&api, "ufw allow 4250/tcp"]).await?;
     let status = cluster.client_of(leader)?.cluster_status().await?;
     let mut others = status.members.iter().filter(|member| member.node != node);
-    ensure!(
-        others.all(|member| member.cannot_reach == Some(vec![node])),
-        "{status:?}"
-    );
+    ensure!(others.all(|member| member.cannot_reach == Some(vec![node])), "{status:?}");
     ensure!(before == placements(&cluster).await?, "something was moved");
     // A deployment needs the heart and the router of the former leader, which have to ask another pacemaker.
     cluster.deploy(&servers(3)?).await?;
@@ -69,10 +59,7 @@ async fn a_leader_behind_a_firewall_hands_over_and_nothing_moves() -> Result<()>
     cluster.kill_agent(leader)?;
     ensure!(cluster.leader_among(&[old, third]).await? == third);
     // But it is still eligible: it alone has the entries of the last leader.
-    cluster
-        .pm(&["workspace", "create", "later"])
-        .await?
-        .success()?;
+    cluster.pm(&["workspace", "create", "later"]).await?.success()?;
     cluster.kill_agent(third)?;
     cluster.start_agent(leader)?;
     ensure!(cluster.leader_among(&[old, leader]).await? == old);
@@ -93,9 +80,7 @@ async fn a_leader_whose_advertised_address_is_gone_does_not_stay_leader() -> Res
 
     let leader = wait_new_leader(&cluster, old).await?;
     let api = format!("The API of node {} ", cluster.node(old)?);
-    cluster
-        .reports(leader, &[&api, "correct `advertise`"])
-        .await?;
+    cluster.reports(leader, &[&api, "correct `advertise`"]).await?;
     cluster.wait_for_exactly("web", 3, &[old]).await?;
     load.wait_for(REQUESTS).await?;
     load.stop().await.all_answered()?;

@@ -27,17 +27,13 @@ async fn answers_by_https(cluster: &NamespaceCluster, machine: u8, root: &str) -
         Ok(_) => Ok(()),
         Err(late) => {
             let output = body_by_https(cluster, machine, root).await;
-            output
-                .map(drop)
-                .context(late)
-                .with_context(|| format!("machine {machine}"))
+            output.map(drop).context(late).with_context(|| format!("machine {machine}"))
         }
     }
 }
 
 #[tokio::test]
-async fn https_is_served_by_a_new_router_and_after_a_power_cut_without_any_pacemaker() -> Result<()>
-{
+async fn https_is_served_by_a_new_router_and_after_a_power_cut_without_any_pacemaker() -> Result<()> {
     let roles = ["pacemaker", "heart,router"];
     let mut cluster = NamespaceCluster::start_with_spares(&roles, 1).await?;
     cluster.deploy(&servers(1)?).await?;

@@ -48,10 +48,7 @@ async fn move_to_next(cluster: &NamespaceCluster, service: &str, application: &s
     let instances = cluster.instances(application).await?;
     let next = cluster.machine_of(instances.first().context("it runs")?.node)? % 3 + 1;
     let node = cluster.node(next)?.to_string();
-    cluster
-        .pm(&["service", "move", "shop", service, "--to", &node, "--yes"])
-        .await?
-        .success()?;
+    cluster.pm(&["service", "move", "shop", service, "--to", &node, "--yes"]).await?.success()?;
     Ok(next)
 }
 
@@ -61,10 +58,7 @@ async fn deploy(cluster: &NamespaceCluster) -> Result<()> {
     fs::copy("/bin/busybox", project.join("busybox"))?;
     fs::write(project.join("Dockerfile"), DOCKERFILE)?;
     fs::write(project.join("manifest.yml"), MANIFEST)?;
-    cluster
-        .pm(&["deploy", &project.to_string_lossy()])
-        .await?
-        .success()?;
+    cluster.pm(&["deploy", &project.to_string_lossy()]).await?.success()?;
     Ok(())
 }
 
@@ -73,24 +67,13 @@ async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_c
     require(&[need::BUILDAH, need::BUSYBOX, need::REDIS]);
     let mut cluster = NamespaceCluster::start_realistic(&THREE, 0, 640).await?;
     deploy(&cluster).await?;
-    let store = format!(
-        "echo stored > /srv/index.html; chown 33:44 /srv/index.html; {}",
-        redis("SET word kept")
-    );
+    let store = format!("echo stored > /srv/index.html; chown 33:44 /srv/index.html; {}", redis("SET word kept"));
     let (_, instance) = run_inside(&cluster, &store).await?;
 
     move_to_next(&cluster, "db", "db.shop").await?;
-    assert_eq!(
-        run_inside(&cluster, &redis("GET word")).await?,
-        ("kept".to_owned(), instance)
-    );
+    assert_eq!(run_inside(&cluster, &redis("GET word")).await?, ("kept".to_owned(), instance));
     eventually("an export finds the moved database", || async {
-        cluster
-            .pm(&["service", "export", "shop", "db"])
-            .await
-            .ok()?
-            .success()
-            .ok()
+        cluster.pm(&["service", "export", "shop", "db"]).await.ok()?.success().ok()
     })
     .await?;
     assert_eq!(cluster.application("shop").await?.versions.len(), 1);
@@ -98,27 +81,16 @@ async fn an_image_follows_its_data_and_survives_a_flushed_firewall_and_a_power_c
     let machine = move_to_next(&cluster, "image-volumes", "shop").await?;
     let owner = eventually("the image runs next to its volume", || async {
         let instances = cluster.instances("shop").await.ok()?;
-        let has_moved = instances
-            .iter()
-            .all(|one| cluster.machine_of(one.node).ok() == Some(machine));
-        run_inside(&cluster, "stat -c %g /srv/index.html")
-            .await
-            .ok()
-            .filter(|_| has_moved)
+        let has_moved = instances.iter().all(|one| cluster.machine_of(one.node).ok() == Some(machine));
+        run_inside(&cluster, "stat -c %g /srv/index.html").await.ok().filter(|_| has_moved)
     });
     assert_eq!(owner.await?.0, "44");
 
-    cluster
-        .run_on(machine, "nft", &["flush", "ruleset"])
-        .await?
-        .success()?;
+    cluster.run_on(machine, "nft", &["flush", "ruleset"]).await?.success()?;
     assert_eq!(run_inside(&cluster, &redis("GET word")).await?.0, "kept");
     let other = cluster.router(machine % 3 + 1);
     let outgoing = format!("nc -w 1 {} {} < /dev/null", other.ip(), other.port());
-    eventually("it reaches other machines again", || async {
-        run_inside(&cluster, &outgoing).await.ok()
-    })
-    .await?;
+    eventually("it reaches other machines again", || async { run_inside(&cluster, &outgoing).await.ok() }).await?;
 
     package_is_on_disk(&cluster, machine).await?;
     // Only the image's machine comes back, so no pacemaker leads.

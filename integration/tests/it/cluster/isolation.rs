@@ -10,9 +10,7 @@ use integration::{NamespaceCluster, PmOutput, TestApp};
 use serde_json::json;
 use testing::{need, require};
 
-use self::surroundings::{
-    MAIL_RELAY, METADATA, NODES, OFFERED_SERVER, OTHER_PROGRAM, OUTSIDE, further_addresses, on,
-};
+use self::surroundings::{MAIL_RELAY, METADATA, NODES, OFFERED_SERVER, OTHER_PROGRAM, OUTSIDE, further_addresses, on};
 use super::THREE;
 use crate::own_networks::instance_type;
 
@@ -42,33 +40,27 @@ struct Targets {
 
 impl Targets {
     fn allow(&mut self, name: &str, host: &str, port: u16) {
-        self.text
-            .extend([name, " ", host, " ", &port.to_string(), "\n"]);
+        self.text.extend([name, " ", host, " ", &port.to_string(), "\n"]);
         self.allowed.insert(name.to_owned());
     }
 
     fn forbid(&mut self, kind: &str, host: &str, port: u16) {
         let name = format!("{kind}@{host}:{port}");
-        self.text
-            .extend([&name, " ", host, " ", &port.to_string(), "\n"]);
+        self.text.extend([&name, " ", host, " ", &port.to_string(), "\n"]);
         self.forbidden.insert(name);
     }
 
     /// The allowed targets, without those that a row cannot have.
     fn without(&self, missing: &[&str]) -> BTreeSet<String> {
-        let names = self
-            .allowed
-            .iter()
-            .filter(|name| !missing.contains(&name.as_str()));
+        let names = self.allowed.iter().filter(|name| !missing.contains(&name.as_str()));
         names.cloned().collect()
     }
 }
 
 /// The names in the line of a probe, which begins with `row`.
 fn reached(output: &str, row: &str) -> Result<BTreeSet<String>> {
-    let (_, rest) = output
-        .split_once(&format!("{row}reached:"))
-        .with_context(|| format!("no probe of `{row}` in {output}"))?;
+    let (_, rest) =
+        output.split_once(&format!("{row}reached:")).with_context(|| format!("no probe of `{row}` in {output}"))?;
     let line = rest.lines().next().unwrap_or_default();
     Ok(line.split_whitespace().map(str::to_owned).collect())
 }
@@ -82,17 +74,11 @@ async fn pm(cluster: &NamespaceCluster, line: &str) -> Result<String> {
 /// Deploys a wiki with a password on all machines, and a `billing` that allows `shop` and `image`.
 async fn deploy_neighbors(cluster: &NamespaceCluster) -> Result<()> {
     let mut wiki = TestApp::site("wiki", "private")?;
-    cluster
-        .deploy(wiki.set("/instances/0/quantity", 3.into())?)
-        .await?;
+    cluster.deploy(wiki.set("/instances/0/quantity", 3.into())?).await?;
     let password = ["access", "password", "wiki", "reader"];
-    PmOutput::with_input(&cluster.logins(), &password, "four green words\n")
-        .await?
-        .success()?;
+    PmOutput::with_input(&cluster.logins(), &password, "four green words\n").await?.success()?;
     let mut billing = TestApp::site("billing", "invoices")?;
-    cluster
-        .deploy(billing.set("/instances/0/allow_from", json!(["shop", "image"]))?)
-        .await
+    cluster.deploy(billing.set("/instances/0/allow_from", json!(["shop", "image"]))?).await
 }
 
 async fn targets(cluster: &NamespaceCluster) -> Result<Targets> {
@@ -109,19 +95,9 @@ async fn targets(cluster: &NamespaceCluster) -> Result<Targets> {
     }
     targets.forbid("program", "127.0.0.1", OTHER_PROGRAM);
     for instance in cluster.instances("wiki").await? {
-        let (machine, port) = (
-            cluster.machine_of(instance.node)?,
-            instance.port.context("a port")?,
-        );
-        let (main, [second, v6]) = (
-            cluster.network.address(machine).to_string(),
-            further_addresses(machine),
-        );
-        targets.allow(
-            &format!("router-{machine}"),
-            &main,
-            cluster.router(machine).port(),
-        );
+        let (machine, port) = (cluster.machine_of(instance.node)?, instance.port.context("a port")?);
+        let (main, [second, v6]) = (cluster.network.address(machine).to_string(), further_addresses(machine));
+        targets.allow(&format!("router-{machine}"), &main, cluster.router(machine).port());
         for address in [&main, &second, &v6] {
             targets.forbid("program", address, OTHER_PROGRAM);
         }
@@ -139,29 +115,19 @@ fn application(name: &str, targets: &Targets) -> Result<TestApp> {
     application.file("targets", &targets.text)?;
     let worker = format!("busybox wget -qO- http://worker:{FURTHER_PORT}/cgi-bin/probe");
     for (page, command) in [("probe", PROBE), ("worker", &worker)] {
-        let file = application.file(
-            &format!("cgi-bin/{page}"),
-            &format!("#!/bin/sh\necho; cd ..; {command}\n"),
-        )?;
+        let file = application.file(&format!("cgi-bin/{page}"), &format!("#!/bin/sh\necho; cd ..; {command}\n"))?;
         fs::set_permissions(file, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
     }
-    let services = json!([{ "name": "cache", "plugin": "paasmaker.service.redis" }, { "name": "index", "plugin": "search" }]);
+    let services =
+        json!([{ "name": "cache", "plugin": "paasmaker.service.redis" }, { "name": "index", "plugin": "search" }]);
     application.set("/services", services)?;
     Ok(application)
 }
 
 fn shop(targets: &Targets) -> Result<TestApp> {
     let mut shop = application("shop", targets)?;
-    let web = instance_type(
-        "web",
-        "busybox httpd -f -p %(port)d",
-        json!({ "quantity": 3 }),
-    );
-    let worker = instance_type(
-        "worker",
-        &format!("busybox httpd -f -p {FURTHER_PORT}"),
-        json!({ "standalone": true }),
-    );
+    let web = instance_type("web", "busybox httpd -f -p %(port)d", json!({ "quantity": 3 }));
+    let worker = instance_type("worker", &format!("busybox httpd -f -p {FURTHER_PORT}"), json!({ "standalone": true }));
     shop.set("/instances", json!([web, worker]))?;
     Ok(shop)
 }
@@ -170,12 +136,8 @@ fn image(targets: &Targets) -> Result<TestApp> {
     let mut image = application("image", targets)?;
     image.file("Dockerfile", DOCKERFILE)?;
     fs::copy("/bin/busybox", image.path().join("busybox"))?;
-    let runtime =
-        json!({ "plugin": "paasmaker.runtime.image", "version": 1, "parameters": { "build": {} } });
-    image.set(
-        "/instances",
-        json!([{ "name": "web", "runtime": runtime, "stop": { "signal": "KILL" } }]),
-    )?;
+    let runtime = json!({ "plugin": "paasmaker.runtime.image", "version": 1, "parameters": { "build": {} } });
+    image.set("/instances", json!([{ "name": "web", "runtime": runtime, "stop": { "signal": "KILL" } }]))?;
     Ok(image)
 }
 
@@ -183,11 +145,7 @@ fn image(targets: &Targets) -> Result<TestApp> {
 type Row<'a> = (&'a str, &'a [(u8, u16)], &'a str);
 
 /// Asks each instance from its own machine, which works without the agent.
-async fn check_running(
-    cluster: &NamespaceCluster,
-    rows: &[Row<'_>],
-    expected: &BTreeSet<String>,
-) -> Result<()> {
+async fn check_running(cluster: &NamespaceCluster, rows: &[Row<'_>], expected: &BTreeSet<String>) -> Result<()> {
     for (row, instances, page) in rows {
         for (machine, port) in *instances {
             let request = format!("busybox wget -qO- http://127.0.0.1:{port}/cgi-bin/{page}");
@@ -205,13 +163,8 @@ async fn check_running(
 /// The machine and the port of each instance that has one.
 async fn ports_of(cluster: &NamespaceCluster, application: &str) -> Result<Vec<(u8, u16)>> {
     let client = cluster.application(application).await?;
-    let current = client
-        .versions
-        .iter()
-        .filter(|version| Some(version.number) == client.current);
-    let instances = current
-        .flat_map(|version| &version.instance_types)
-        .flat_map(|found| &found.instances);
+    let current = client.versions.iter().filter(|version| Some(version.number) == client.current);
+    let instances = current.flat_map(|version| &version.instance_types).flat_map(|found| &found.instances);
     instances
         .filter_map(|instance| Some((instance.node, instance.port?)))
         .map(|(node, port)| Ok((cluster.machine_of(node)?, port)))
@@ -224,22 +177,13 @@ async fn start() -> Result<(NamespaceCluster, Targets)> {
     let cluster = NamespaceCluster::start_with_spares(&THREE, 1).await?;
     surroundings::build(&cluster).await?;
     pm(&cluster, "service offer add search --program").await?;
-    pm(
-        &cluster,
-        &format!("cluster isolate open localhost:{MAIL_RELAY}"),
-    )
-    .await?;
+    pm(&cluster, &format!("cluster isolate open localhost:{MAIL_RELAY}")).await?;
     deploy_neighbors(&cluster).await?;
     let targets = targets(&cluster).await?;
     let files = application("control", &targets)?;
     let mut seen = BTreeSet::new();
     for machine in NODES {
-        let output = on(
-            &cluster,
-            machine,
-            &format!("cd {}; {PROBE}", files.argument()?),
-        )
-        .await?;
+        let output = on(&cluster, machine, &format!("cd {}; {PROBE}", files.argument()?)).await?;
         seen.extend(reached(&output, "")?);
     }
     assert!(seen.is_superset(&targets.forbidden), "{seen:?}");
@@ -252,24 +196,13 @@ async fn every_kind_of_process_reaches_only_what_it_may() -> Result<()> {
     let (mut shop, image, all) = (shop(&targets)?, image(&targets)?, &targets.allowed);
     cluster.deploy(&shop).await?;
     shop.prepare(&[&format!("{PROBE} | sed s/^/build-/")])?;
-    shop.set(
-        "/application/release",
-        json!({ "commands": [format!("{PROBE} | sed s/^/release-/")] }),
-    )?;
+    shop.set("/application/release", json!({ "commands": [format!("{PROBE} | sed s/^/release-/")] }))?;
 
     let deployment = pm(&cluster, &format!("deploy {}", shop.argument()?)).await?;
     let command = pm(&cluster, &format!("run shop -- {PROBE}")).await?;
     pm(&cluster, "workspace create shop-pr-7").await?;
-    pm(
-        &cluster,
-        "app publish shop --to shop-pr-7 --code-only --yes",
-    )
-    .await?;
-    let preview = pm(
-        &cluster,
-        &format!("--workspace shop-pr-7 run shop -- {PROBE}"),
-    )
-    .await?;
+    pm(&cluster, "app publish shop --to shop-pr-7 --code-only --yes").await?;
+    let preview = pm(&cluster, &format!("--workspace shop-pr-7 run shop -- {PROBE}")).await?;
     let dockerfile = pm(&cluster, &format!("deploy {}", image.argument()?)).await?;
 
     assert_eq!(&reached(&deployment, "build-")?, all);
@@ -277,39 +210,22 @@ async fn every_kind_of_process_reaches_only_what_it_may() -> Result<()> {
     assert_eq!(&reached(&command, "")?, all);
     assert_eq!(reached(&preview, "")?, targets.without(&["allow-from"]));
     // A first build has no instances yet.
-    assert_eq!(
-        reached(&dockerfile, "dockerfile-")?,
-        targets.without(&["own-type"])
-    );
-    let (instances, containers) = (
-        ports_of(&cluster, "shop").await?,
-        ports_of(&cluster, "image").await?,
-    );
+    assert_eq!(reached(&dockerfile, "dockerfile-")?, targets.without(&["own-type"]));
+    let (instances, containers) = (ports_of(&cluster, "shop").await?, ports_of(&cluster, "image").await?);
     assert_eq!(instances.len(), NODES.len());
-    let rows = [
-        ("instance", &instances[..], "probe"),
-        ("worker", &instances[..1], "worker"),
-        ("image", &containers, "probe"),
-    ];
+    let rows =
+        [("instance", &instances[..], "probe"), ("worker", &instances[..1], "worker"), ("image", &containers, "probe")];
     check_running(&cluster, &rows, all).await?;
     for machine in NODES {
         let listening = on(&cluster, machine, "busybox netstat -ltn").await?;
-        assert!(
-            !listening.contains(&format!(":{FURTHER_PORT} ")),
-            "{listening}"
-        );
+        assert!(!listening.contains(&format!(":{FURTHER_PORT} ")), "{listening}");
     }
 
     cluster.kill_agents(&NODES)?;
     for machine in NODES {
         on(&cluster, machine, "nft flush ruleset").await?;
     }
-    check_running(
-        &cluster,
-        &rows,
-        &targets.without(&["router-1", "router-2", "router-3"]),
-    )
-    .await?;
+    check_running(&cluster, &rows, &targets.without(&["router-1", "router-2", "router-3"])).await?;
     cluster.mark_passed();
     Ok(())
 }

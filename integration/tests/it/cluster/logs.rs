@@ -25,13 +25,9 @@ async fn a_search_finds_the_lines_of_a_machine_that_is_dead_or_removed() -> Resu
     let count = before.matches(&format!(" web.{lost} | ")).count();
     ensure!(count > 0, "{before}");
     let application = cluster.application("web").await?.id;
-    let copy = format!(
-        "pacemaker/log-copies/{application}/{lost}/output-{:020}.log",
-        0
-    );
+    let copy = format!("pacemaker/log-copies/{application}/{lost}/output-{:020}.log", 0);
     eventually("another machine has the copy", || async {
-        let copies =
-            [1, 2].map(|machine| std::fs::read_to_string(cluster.data(machine).join(&copy)));
+        let copies = [1, 2].map(|machine| std::fs::read_to_string(cluster.data(machine).join(&copy)));
         let mut copies = copies.into_iter().flatten();
         copies.find(|text| text.matches("page").count() == count)
     })
@@ -42,11 +38,7 @@ async fn a_search_finds_the_lines_of_a_machine_that_is_dead_or_removed() -> Resu
 
     let dead = cluster.pm(&search).await?.success()?;
     ensure!(dead.stdout == before, "{before}\n{dead:?}");
-    ensure!(
-        dead.stderr
-            .contains("does not answer: only the lines that were copied"),
-        "{dead:?}"
-    );
+    ensure!(dead.stderr.contains("does not answer: only the lines that were copied"), "{dead:?}");
     // Its router may count as silent a moment after its heart.
     eventually("the dead node is removed", || async {
         let removal = cluster.pm(&["node", "remove", &node.to_string()]).await;

@@ -42,10 +42,7 @@ async fn machine_removed_while_offline_stops_its_instances() -> Result<()> {
         (cluster.servers_alive(&[offline]).ok()? == 0).then_some(())
     })
     .await?;
-    println!(
-        "nothing runs there {:?} after its return",
-        returned_at.elapsed()
-    );
+    println!("nothing runs there {:?} after its return", returned_at.elapsed());
     cluster.has_servers(4).await?;
     cluster.answers_through(&[4], "web").await?;
     cluster.mark_passed();
@@ -56,10 +53,7 @@ async fn machine_removed_while_offline_stops_its_instances() -> Result<()> {
 async fn adding_and_removing_pacemakers_loses_no_data() -> Result<()> {
     let mut cluster = NamespaceCluster::start_with_spares(&["pacemaker"], 4).await?;
     // The writes must last until the removals, however long the joins take.
-    let options = HistoryOptions {
-        delay: Duration::from_millis(1_500),
-        ..HistoryOptions::steady("kept")
-    };
+    let options = HistoryOptions { delay: Duration::from_millis(1_500), ..HistoryOptions::steady("kept") };
     let history = History::start(&[cluster.client_of(1)?], &options);
     for machines in [[2, 3], [4, 5]] {
         for machine in machines {
@@ -89,10 +83,7 @@ async fn adding_and_removing_pacemakers_loses_no_data() -> Result<()> {
     let warnings = count_warnings(&cluster)?;
     lasts(QUIET).await;
     let new_warnings = count_warnings(&cluster)? - warnings;
-    ensure!(
-        new_warnings <= WARNINGS_MAX,
-        "{new_warnings} warnings in {QUIET:?}"
-    );
+    ensure!(new_warnings <= WARNINGS_MAX, "{new_warnings} warnings in {QUIET:?}");
     let record = {
         let later = History::start(&clients(&cluster)?, &HistoryOptions::burst("later", 50));
         later.wait_done().await?;

@@ -12,38 +12,22 @@ async fn the_next_leader_sends_each_message_once_and_reports_the_dead_machine() 
     require(&[need::AIOSMTPD]);
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     let receivers = Receivers::start(&cluster.network.observer().to_string()).await?;
-    receivers
-        .add(&cluster.logins(), "/all", &["webhook"])
-        .await?
-        .success()?;
-    cluster
-        .pm(&["deploy", broken_app("blog")?.argument()?])
-        .await?
-        .failure()?;
+    receivers.add(&cluster.logins(), "/all", &["webhook"]).await?.success()?;
+    cluster.pm(&["deploy", broken_app("blog")?.argument()?]).await?.failure()?;
     receivers.wait_for("/all", "blog: the deployment").await?;
     cluster.deploy(&TestApp::site("shop", "one")?).await?;
     std::fs::write(receivers.outage_file(), "")?;
-    cluster
-        .pm(&["deploy", broken_app("shop")?.argument()?])
-        .await?
-        .failure()?;
+    cluster.pm(&["deploy", broken_app("shop")?.argument()?]).await?.failure()?;
     let leader = cluster.leader().await?;
-    cluster
-        .reports(leader, &["Notifications to", "responded with 503"])
-        .await?;
+    cluster.reports(leader, &["Notifications to", "responded with 503"]).await?;
 
     cluster.cut_power(&[leader])?;
     std::fs::remove_file(receivers.outage_file())?;
 
-    receivers
-        .wait_for("/all", "shop: the deployment of release 2 failed")
-        .await?;
+    receivers.wait_for("/all", "shop: the deployment of release 2 failed").await?;
     let dead = format!("There is a problem with node {} ", cluster.node(leader)?);
     let message = receivers.wait_for("/all", &dead).await?.body;
-    ensure!(
-        message.contains("is down") && message.contains("Only 2 of 3"),
-        "{message}"
-    );
+    ensure!(message.contains("is down") && message.contains("Only 2 of 3"), "{message}");
     let all = receivers.received_at("/all");
     ensure!(all.len() == 3, "{all:?}");
     cluster.mark_passed();
@@ -55,18 +39,9 @@ async fn the_last_pacemaker_reports_the_lost_majority_and_the_heartbeat_stops() 
     require(&[need::AIOSMTPD]);
     let mut cluster = NamespaceCluster::start(&THREE).await?;
     let receivers = Receivers::start(&cluster.network.observer().to_string()).await?;
-    receivers
-        .add(&cluster.logins(), "/all", &["webhook"])
-        .await?
-        .success()?;
-    cluster
-        .pm(&["notify", "heartbeat", "monitor.test/ping"])
-        .await?
-        .failure()?;
-    cluster
-        .pm(&["notify", "heartbeat", &format!("{}/beat", receivers.http)])
-        .await?
-        .success()?;
+    receivers.add(&cluster.logins(), "/all", &["webhook"]).await?.success()?;
+    cluster.pm(&["notify", "heartbeat", "monitor.test/ping"]).await?.failure()?;
+    cluster.pm(&["notify", "heartbeat", &format!("{}/beat", receivers.http)]).await?.success()?;
     let beats = |count| {
         let receivers = &receivers;
         eventually("the monitor is called", move || async move {

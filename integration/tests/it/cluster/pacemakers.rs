@@ -36,11 +36,7 @@ async fn killing_all_pacemakers_during_a_burst_loses_no_acknowledged_write() -> 
         }
         cluster.wait_all_joined().await?;
 
-        println!(
-            "round {round}: {} writes; all took part {:?} after their start",
-            record.count(),
-            started.elapsed()
-        );
+        println!("round {round}: {} writes; all took part {:?} after their start", record.count(), started.elapsed());
         records.push(record);
         for record in &records {
             record.check(&clients).await?;
@@ -49,10 +45,7 @@ async fn killing_all_pacemakers_during_a_burst_loses_no_acknowledged_write() -> 
     let mut seen = None;
     for client in &clients {
         let all = (client.workspaces().await?, client.nodes().await?);
-        ensure!(
-            *seen.get_or_insert_with(|| all.clone()) == all,
-            "states differ"
-        );
+        ensure!(*seen.get_or_insert_with(|| all.clone()) == all, "states differ");
     }
     cluster.mark_passed();
     Ok(())
@@ -77,10 +70,7 @@ async fn paused_leader_resumes_as_a_follower_and_serves_no_stale_data() -> Resul
 
     // At once: what it answers has everything, or is an error.
     let old = cluster.client_of(leader)?;
-    record
-        .check(std::slice::from_ref(&old))
-        .await
-        .context("the paused leader answers what is stale")?;
+    record.check(std::slice::from_ref(&old)).await.context("the paused leader answers what is stale")?;
     let after = cluster.leader().await?;
     ensure!(after != leader || cluster.term(leader).await? > before);
     cluster.all_agents_run()?;
@@ -91,11 +81,7 @@ async fn paused_leader_resumes_as_a_follower_and_serves_no_stale_data() -> Resul
 
 /// A client for each pacemaker.
 pub(super) fn clients(cluster: &NamespaceCluster) -> Result<Vec<pacemaker_client::Client>> {
-    cluster
-        .with_role("pacemaker")
-        .into_iter()
-        .map(|machine| cluster.client_of(machine))
-        .collect()
+    cluster.with_role("pacemaker").into_iter().map(|machine| cluster.client_of(machine)).collect()
 }
 
 mod gate {
@@ -124,17 +110,12 @@ mod gate {
             let killed = Instant::now();
             cluster.kill_agent(leader)?;
             history.wait_done().await?;
-            cluster
-                .leader_among(&cluster.pacemakers_except(&[leader]))
-                .await?;
+            cluster.leader_among(&cluster.pacemakers_except(&[leader])).await?;
             cluster.start_agent(leader)?;
             cluster.wait_all_joined().await?;
 
             let record = history.stop().await;
-            println!(
-                "round {round}: the first write after the kill took {:?}",
-                record.first_after(killed)
-            );
+            println!("round {round}: the first write after the kill took {:?}", record.first_after(killed));
             records.push(record);
         }
         for record in records {

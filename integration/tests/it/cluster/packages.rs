@@ -32,10 +32,7 @@ async fn package_that_did_not_reach_the_disk_is_sent_again() -> Result<()> {
     ensure!(!packages.is_empty(), "no package is there");
     for (name, content) in packages {
         let found = Digest::of(&content);
-        ensure!(
-            found.as_str() == name,
-            "on the disk, package {name} is {found}"
-        );
+        ensure!(found.as_str() == name, "on the disk, package {name} is {found}");
     }
     cluster.answers_through(&[1], "web").await?;
     cluster.mark_passed();

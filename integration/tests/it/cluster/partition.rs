@@ -37,26 +37,17 @@ async fn isolated_leader_acknowledges_no_writes() -> Result<()> {
     let cut_at = Instant::now();
     cluster.network.isolate(leader)?;
     let tempted = try_writes(&cluster, leader).await?;
-    ensure!(
-        tempted == 0,
-        "{tempted} writes were acknowledged by one of three"
-    );
+    ensure!(tempted == 0, "{tempted} writes were acknowledged by one of three");
     cluster.leader_among(&others).await?;
     history.wait_for(10).await?;
     cluster.network.heal()?;
     let healed = Instant::now();
     cluster.leader().await?;
 
-    println!(
-        "one leader {:?} after the cable was mended",
-        healed.elapsed()
-    );
+    println!("one leader {:?} after the cable was mended", healed.elapsed());
     history.wait_for(10).await?;
     let record = history.stop().await;
-    println!(
-        "the first write after the cut took {:?}",
-        record.first_after(cut_at)
-    );
+    println!("the first write after the cut took {:?}", record.first_after(cut_at));
     record.check(&clients).await?;
     cluster.mark_passed();
     Ok(())
@@ -71,11 +62,7 @@ async fn try_writes(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
         loop {
             number += 1;
             let name = format!("tempted-{number}");
-            let body = CreateWorkspace {
-                stub: WorkspaceStub::parse(&name)?,
-                name: name.clone(),
-                tags: [].into(),
-            };
+            let body = CreateWorkspace { stub: WorkspaceStub::parse(&name)?, name: name.clone(), tags: [].into() };
             // Each try may wait for a majority until the end of the time.
             let answer = client.create_workspace(&body, &name);
             let answer = tokio::time::timeout(WRITE_WINDOW / 4, answer).await;
@@ -87,9 +74,7 @@ async fn try_writes(cluster: &NamespaceCluster, machine: u8) -> Result<usize> {
         #[expect(unreachable_code, reason = "it gives the loop's errors a type")]
         anyhow::Ok(())
     };
-    tokio::time::timeout(WRITE_WINDOW, attempts)
-        .await
-        .unwrap_or(Ok(()))?;
+    tokio::time::timeout(WRITE_WINDOW, attempts).await.unwrap_or(Ok(()))?;
     Ok(acknowledged)
 }
 
@@ -100,13 +85,7 @@ async fn leader_that_cannot_send_or_cannot_receive_is_replaced() -> Result<()> {
     let history = History::start(&clients, &HistoryOptions::steady("kept"));
     history.wait_for(10).await?;
     let mut times = Vec::new();
-    for (name, fault) in [
-        (
-            "deaf",
-            Network::drop_inbound as fn(&Network, u8) -> Result<()>,
-        ),
-        ("mute", Network::mute),
-    ] {
+    for (name, fault) in [("deaf", Network::drop_inbound as fn(&Network, u8) -> Result<()>), ("mute", Network::mute)] {
         let leader = cluster.leader().await?;
         let others = cluster.pacemakers_except(&[leader]);
 
@@ -119,10 +98,7 @@ async fn leader_that_cannot_send_or_cannot_receive_is_replaced() -> Result<()> {
     }
     let record = history.stop().await;
     for (name, from) in times {
-        println!(
-            "{name}: the first write took {:?}",
-            record.first_after(from)
-        );
+        println!("{name}: the first write took {:?}", record.first_after(from));
     }
     record.check(&clients).await?;
     cluster.mark_passed();
@@ -152,11 +128,7 @@ async fn partition_between_two_pacemakers_changes_the_leader_at_most_once() -> R
             "leader parted: {is_leader_cut_off}; term {before} before and {} during; leader {leader} before and {:?} during",
             during.term, during.leader
         );
-        ensure!(
-            during.term <= before + 2,
-            "terms go by: {before} to {}",
-            during.term
-        );
+        ensure!(during.term <= before + 2, "terms go by: {before} to {}", during.term);
         cluster.network.heal()?;
         cluster.leader().await?;
     }
@@ -167,10 +139,8 @@ async fn partition_between_two_pacemakers_changes_the_leader_at_most_once() -> R
 
 /// The links of three machines in an order that a number decides.
 fn shuffled(mut seed: u64) -> Vec<(u8, u8)> {
-    let mut links: Vec<(u8, u8)> = (1..=3)
-        .flat_map(|from| (1..=3).map(move |to| (from, to)))
-        .filter(|(from, to)| from != to)
-        .collect();
+    let mut links: Vec<(u8, u8)> =
+        (1..=3).flat_map(|from| (1..=3).map(move |to| (from, to))).filter(|(from, to)| from != to).collect();
     let mut order = Vec::new();
     while !links.is_empty() {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -207,11 +177,7 @@ async fn cluster_recovers_when_stalled_links_clear_in_any_order() -> Result<()> 
         let probe = HistoryOptions::burst(&format!("healed-{round}"), 20);
         let healed = History::start(&clients, &probe);
         healed.wait_for(1).await?;
-        check_speed(
-            "the first write after healing",
-            cleared.elapsed(),
-            HEALS_WITHIN,
-        );
+        check_speed("the first write after healing", cleared.elapsed(), HEALS_WITHIN);
         healed.wait_done().await?;
         history.wait_done().await?;
         cluster.leader().await?;

@@ -29,10 +29,8 @@ async fn cluster_serves_again_after_repeated_power_cuts() -> Result<()> {
     for (round, order) in ORDERS.into_iter().cycle().take(cycles).enumerate() {
         let load = cluster.load(2, "web", 2);
         load.wait_for(20).await?;
-        let options = HistoryOptions {
-            max_writes: TOTAL_WRITES / cycles,
-            ..HistoryOptions::steady(&format!("round-{round}"))
-        };
+        let options =
+            HistoryOptions { max_writes: TOTAL_WRITES / cycles, ..HistoryOptions::steady(&format!("round-{round}")) };
         let history = History::start(&clients, &options);
         history.wait_for(WRITES_BEFORE_THE_CUT).await?;
 
@@ -52,10 +50,7 @@ async fn cluster_serves_again_after_repeated_power_cuts() -> Result<()> {
             .answers_through(&[1, 2, 3], "web")
             .await
             .with_context(|| format!("round {round}, started in the order {order:?}"))?;
-        println!(
-            "round {round}: it serves {:?} after the power",
-            restored.elapsed()
-        );
+        println!("round {round}: it serves {:?} after the power", restored.elapsed());
         cluster.wait_all_joined().await?;
         cluster.wait_for_exactly("web", 3, &[]).await?;
         cluster.has_servers(3).await?;

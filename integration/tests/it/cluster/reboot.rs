@@ -48,16 +48,10 @@ async fn applications_get_their_grace_period_before_their_databases_stop() -> Re
     let mut worker = TestApp::command("worker", "sh worker.sh")?;
     worker.file("worker.sh", WORKER)?;
     worker
-        .set(
-            "/services",
-            json!([{"name": "cache", "plugin": "paasmaker.service.redis"}]),
-        )?
+        .set("/services", json!([{"name": "cache", "plugin": "paasmaker.service.redis"}]))?
         .set("/instances/0/standalone", true.into())?
         .set("/instances/0/exclusive", true.into())?
-        .set(
-            "/instances/0/stop",
-            json!({"signal": "USR1", "grace": "30s"}),
-        )?;
+        .set("/instances/0/stop", json!({"signal": "USR1", "grace": "30s"}))?;
     cluster.deploy(&worker).await?;
 
     cluster.shut_down(1).await?;
@@ -69,10 +63,7 @@ async fn applications_get_their_grace_period_before_their_databases_stop() -> Re
     ensure!(logs.contains("exited with code 0"), "{logs}");
     cluster.wait_for_exactly("worker", 1, &[]).await?;
     let instances = cluster.instances("worker").await?;
-    ensure!(
-        instances.iter().all(|one| one.restarts == 0),
-        "{instances:?}"
-    );
+    ensure!(instances.iter().all(|one| one.restarts == 0), "{instances:?}");
     cluster.mark_passed();
     Ok(())
 }

@@ -23,10 +23,7 @@ struct Shop {
 impl Shop {
     async fn start() -> Result<Self> {
         let cluster = NamespaceCluster::start(&["pacemaker", "heart,router", "router"]).await?;
-        let client = Client::builder()
-            .no_proxy()
-            .redirect(Policy::none())
-            .build()?;
+        let client = Client::builder().no_proxy().redirect(Policy::none()).build()?;
         Ok(Self { cluster, client })
     }
 
@@ -36,14 +33,8 @@ impl Shop {
     }
 
     async fn pm_with(&self, line: &str, input: &str) -> Result<String> {
-        let (home, words) = (
-            self.cluster.directory().join("config"),
-            Vec::from_iter(line.split(' ')),
-        );
-        Ok(PmOutput::with_input(&home, &words, input)
-            .await?
-            .success()?
-            .stdout)
+        let (home, words) = (self.cluster.directory().join("config"), Vec::from_iter(line.split(' ')));
+        Ok(PmOutput::with_input(&home, &words, input).await?.success()?.stdout)
     }
 
     fn url(&self, router: u8, path: &str) -> String {
@@ -51,34 +42,21 @@ impl Shop {
     }
 
     fn get(&self, router: u8, path: &str) -> RequestBuilder {
-        self.client
-            .get(self.url(router, path))
-            .header("host", self.cluster.host("shop"))
+        self.client.get(self.url(router, path)).header("host", self.cluster.host("shop"))
     }
 
     /// Waits until both routers respond with this status.
     async fn wait_for_status(&self, path: &str, wanted: u16) -> Result<()> {
         for router in ROUTERS {
-            let poll = || async {
-                status(self.get(router, path))
-                    .await
-                    .ok()
-                    .filter(|status| *status == wanted)
-            };
-            eventually(
-                &format!("{path} has status {wanted} at router {router}"),
-                poll,
-            )
-            .await?;
+            let poll = || async { status(self.get(router, path)).await.ok().filter(|status| *status == wanted) };
+            eventually(&format!("{path} has status {wanted} at router {router}"), poll).await?;
         }
         Ok(())
     }
 
     /// The hostname of the console.
     fn console(&self) -> String {
-        self.cluster
-            .host("shop")
-            .replace("web.shop.default", "paasmaker")
+        self.cluster.host("shop").replace("web.shop.default", "paasmaker")
     }
 
     /// Turns HTTPS on. Returns the authority's certificate, and a client for each router.
@@ -91,18 +69,10 @@ impl Shop {
                 .no_proxy()
                 .redirect(Policy::none())
                 .tls_certs_only([Certificate::from_pem(root.as_bytes())?]);
-            let client = builder
-                .resolve(&hosts[0], router)
-                .resolve(&hosts[1], router)
-                .build()?;
+            let client = builder.resolve(&hosts[0], router).resolve(&hosts[1], router).build()?;
             for host in &hosts {
                 let url = format!("https://{host}:{}/", router.port());
-                let poll = || async {
-                    status(client.get(&url))
-                        .await
-                        .ok()
-                        .filter(|status| *status < 500)
-                };
+                let poll = || async { status(client.get(&url)).await.ok().filter(|status| *status < 500) };
                 eventually("the hostname has a certificate", poll).await?;
             }
             clients.push(client);
@@ -117,8 +87,7 @@ fn application(name: &str, types: &[(&str, Value)]) -> Result<TestApp> {
     application.file("server.mjs", include_str!("rules/server.mjs"))?;
     let types = types.iter().cloned().map(|(protocol, mut keys)| {
         let parameters = json!({"launch_command": format!("node server.mjs {protocol}")});
-        keys["runtime"] =
-            json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": parameters});
+        keys["runtime"] = json!({"plugin": "paasmaker.runtime.shell", "version": 1, "parameters": parameters});
         keys
     });
     application.set("/instances", types.collect())?;
@@ -136,9 +105,7 @@ async fn echoed(request: RequestBuilder) -> Result<Value> {
 
 fn header<'a>(response: &'a Response, name: &str) -> Result<&'a str> {
     let value = response.headers().get(name);
-    Ok(value
-        .with_context(|| format!("{name} is missing in {response:?}"))?
-        .to_str()?)
+    Ok(value.with_context(|| format!("{name} is missing in {response:?}"))?.to_str()?)
 }
 
 /// The cookie that a response sets, as a browser sends it back.

@@ -20,8 +20,7 @@ async fn deploy(cluster: &NamespaceCluster) -> Result<()> {
 async fn change_and_kill(cluster: &mut NamespaceCluster, level: usize, victim: u8) -> Result<()> {
     let home = cluster.directory().join("config");
     let setting = format!("LEVEL={level}");
-    let setting =
-        tokio::spawn(async move { PmOutput::of(&home, &["env", "set", "web", &setting]).await });
+    let setting = tokio::spawn(async move { PmOutput::of(&home, &["env", "set", "web", &setting]).await });
     cluster.kill_agent(victim)?;
     let set = setting.await??;
     cluster.start_agent(victim)?;
@@ -65,10 +64,7 @@ async fn many_changes_of_settings_lose_no_request() -> Result<()> {
 
     for level in 1..=testing::rounds::<u16>(5, 10, 50) {
         let setting = format!("LEVEL={level}");
-        cluster
-            .pm(&["env", "set", "web", &setting])
-            .await?
-            .success()?;
+        cluster.pm(&["env", "set", "web", &setting]).await?.success()?;
     }
 
     for load in both {

@@ -14,20 +14,14 @@ async fn mount(cluster: &NamespaceCluster, machine: u8, storage: &Path, at: &Pat
     let agent = cluster.agent_pid(machine)?.to_string();
     let mut command = Command::new("nsenter");
     command.args(["--target", &agent, "--mount", "mount", "--bind"]);
-    ensure!(
-        command.args([storage, at]).status().await?.success(),
-        "mounting the storage"
-    );
+    ensure!(command.args([storage, at]).status().await?.success(), "mounting the storage");
     Ok(())
 }
 
 fn application(name: &str, quantity: u32) -> Result<TestApp> {
     let mut application = TestApp::server(name, "body")?;
     application.set("/instances/0/quantity", quantity.into())?;
-    application.set(
-        "/services",
-        json!([{ "name": "uploads", "plugin": "media" }]),
-    )?;
+    application.set("/services", json!([{ "name": "uploads", "plugin": "media" }]))?;
     Ok(application)
 }
 
@@ -44,28 +38,17 @@ async fn run_in_each(cluster: &NamespaceCluster, name: &str, script: &str) -> Re
 }
 
 fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
-    fs::read_dir(directory)?
-        .map(|entry| Ok(entry?.path()))
-        .collect()
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
 }
 
 /// Removing a machine needs no move, and no `--lose-data`.
 async fn lose_second_machine(cluster: &mut NamespaceCluster) -> Result<()> {
     let node = cluster.node(2)?.to_string();
-    let refused = cluster
-        .pm(&["service", "move", "shop", "uploads", "--to", &node])
-        .await?
-        .failure()?
-        .stderr;
+    let refused = cluster.pm(&["service", "move", "shop", "uploads", "--to", &node]).await?.failure()?.stderr;
     assert!(refused.contains("nothing to move"), "{refused}");
     cluster.cut_power(&[2])?;
     eventually("the machine is removed", || async {
-        cluster
-            .pm(&["node", "remove", &node])
-            .await
-            .ok()?
-            .success()
-            .ok()
+        cluster.pm(&["node", "remove", &node]).await.ok()?.success().ok()
     })
     .await?;
     eventually("both instances have the files", || async {
@@ -82,15 +65,7 @@ async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Resul
     fs::create_dir(&storage)?;
     fs::create_dir(&bare)?;
     let path = bare.to_str().context("the path is text")?;
-    let offer = [
-        "offer",
-        "add",
-        "media",
-        "--plugin",
-        "paasmaker.service.filesystem",
-        "--path",
-        path,
-    ];
+    let offer = ["offer", "add", "media", "--plugin", "paasmaker.service.filesystem", "--path", path];
     let shop = application("shop", 2)?;
 
     // Neither the leader nor a heart uses the bare mount point.
@@ -98,11 +73,7 @@ async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Resul
     assert!(refused.contains("nothing is mounted at"), "{refused}");
     mount(&cluster, 1, &storage, &bare).await?;
     cluster.pm(&offer).await?.success()?;
-    let refused = cluster
-        .pm(&["deploy", shop.argument()?])
-        .await?
-        .failure()?
-        .stderr;
+    let refused = cluster.pm(&["deploy", shop.argument()?]).await?.failure()?.stderr;
     assert!(refused.contains("nothing is mounted at"), "{refused}");
     assert!(entries(&bare)?.is_empty());
 
@@ -112,40 +83,22 @@ async fn instances_on_two_machines_share_files_that_outlive_a_machine() -> Resul
     let instances = cluster.instances("shop").await?;
     assert_ne!(instances[0].node, instances[1].node);
     run_in_each(&cluster, "shop", "echo kept >> /data/uploads/note").await?;
-    assert_eq!(
-        run_in_each(&cluster, "shop", READ).await?,
-        ["kept\nkept\n"; 2]
-    );
+    assert_eq!(run_in_each(&cluster, "shop", READ).await?, ["kept\nkept\n"; 2]);
     cluster.deploy(&application("blog", 1)?).await?;
-    assert_eq!(
-        run_in_each(&cluster, "blog", "ls -A /data/uploads").await?,
-        [""]
-    );
+    assert_eq!(run_in_each(&cluster, "blog", "ls -A /data/uploads").await?, [""]);
 
     // A restore brings deleted files back.
-    cluster
-        .pm(&["service", "backup", "shop", "uploads"])
-        .await?
-        .success()?;
+    cluster.pm(&["service", "backup", "shop", "uploads"]).await?.success()?;
     run_in_each(&cluster, "shop", "rm -f /data/uploads/note").await?;
-    cluster
-        .pm(&["service", "restore", "shop", "uploads", "--yes"])
-        .await?
-        .success()?;
-    assert_eq!(
-        run_in_each(&cluster, "shop", READ).await?,
-        ["kept\nkept\n"; 2]
-    );
+    cluster.pm(&["service", "restore", "shop", "uploads", "--yes"]).await?.success()?;
+    assert_eq!(run_in_each(&cluster, "shop", READ).await?, ["kept\nkept\n"; 2]);
 
     lose_second_machine(&mut cluster).await?;
 
     // Deleting an application deletes only its own folder.
     cluster.pm(&["delete", "shop", "--yes"]).await?.success()?;
     let remaining = entries(&entries(&storage)?[0])?;
-    assert!(
-        matches!(&remaining[..], [one] if one.to_string_lossy().ends_with("-blog")),
-        "{remaining:?}"
-    );
+    assert!(matches!(&remaining[..], [one] if one.to_string_lossy().ends_with("-blog")), "{remaining:?}");
     cluster.mark_passed();
     Ok(())
 }

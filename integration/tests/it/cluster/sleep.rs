@@ -7,13 +7,10 @@ use serde_json::json;
 use super::servers;
 
 #[tokio::test]
-async fn a_request_wakes_an_instance_without_pacemakers_even_while_its_agent_restarts() -> Result<()>
-{
+async fn a_request_wakes_an_instance_without_pacemakers_even_while_its_agent_restarts() -> Result<()> {
     let mut cluster = NamespaceCluster::start(&["pacemaker", "heart", "router"]).await?;
     let mut web = servers(1)?;
-    cluster
-        .deploy(web.set("/instances/0/sleep", json!("5s"))?)
-        .await?;
+    cluster.deploy(web.set("/instances/0/sleep", json!("5s"))?).await?;
     cluster.answers_through(&[3], "web").await?;
     cluster.kill_agent(1)?;
 

@@ -10,23 +10,11 @@ const WORKER_ROLES: &str = "heart,router";
 
 /// Checks `pm cluster what-if` while machine 2 has all instances, and machine 1 is the only pacemaker.
 async fn explains_the_losses(cluster: &NamespaceCluster) -> Result<()> {
-    let output = cluster
-        .pm(&["what-if", "lose", "machine-2"])
-        .await?
-        .success()?
-        .stdout;
-    ensure!(
-        output.contains("Type `web` of `web` would be down until"),
-        "{output}"
-    );
-    let loss = cluster
-        .pm(&["what-if", "lose", "1", "--format", "json"])
-        .await?;
+    let output = cluster.pm(&["what-if", "lose", "machine-2"]).await?.success()?.stdout;
+    ensure!(output.contains("Type `web` of `web` would be down until"), "{output}");
+    let loss = cluster.pm(&["what-if", "lose", "1", "--format", "json"]).await?;
     let loss: NodeLoss = loss.success()?.json()?;
-    ensure!(
-        loss.stops[0].starts_with("Nothing could be changed"),
-        "{loss:?}"
-    );
+    ensure!(loss.stops[0].starts_with("Nothing could be changed"), "{loss:?}");
     Ok(())
 }
 
@@ -40,19 +28,11 @@ async fn instances_rebalance_after_an_outage_or_a_join_without_losing_requests()
     cluster.answers_through(&[1], "web").await?;
     let load = cluster.load(1, "web", 2);
 
-    cluster
-        .pm(&["node", "drain", "machine-3"])
-        .await?
-        .success()?;
+    cluster.pm(&["node", "drain", "machine-3"]).await?.success()?;
     cluster.deploy(&single).await?;
-    cluster
-        .pm(&["node", "undrain", "machine-3"])
-        .await?
-        .success()?;
+    cluster.pm(&["node", "undrain", "machine-3"]).await?.success()?;
 
-    cluster
-        .reports(1, &["all its 3 instances on", "`pm cluster rebalance`"])
-        .await?;
+    cluster.reports(1, &["all its 3 instances on", "`pm cluster rebalance`"]).await?;
     explains_the_losses(&cluster).await?;
     cluster.runs_on("web", 2).await?;
     let accept = ["cluster", "backup", "--accept-risk"];
@@ -64,26 +44,14 @@ async fn instances_rebalance_after_an_outage_or_a_join_without_losing_requests()
     cluster.wait_all_joined().await?;
     cluster.wait_for_contact(4).await?;
     let before = placements(&cluster).await?;
-    let planned = cluster
-        .pm(&["cluster", "rebalance", "--dry-run", "--format", "json"])
-        .await?;
+    let planned = cluster.pm(&["cluster", "rebalance", "--dry-run", "--format", "json"]).await?;
     let planned: Vec<InstanceMove> = planned.success()?.json()?;
-    ensure!(
-        planned.len() == 1 && planned[0].to == cluster.node(4)?,
-        "{planned:?}"
-    );
-    ensure!(
-        before == placements(&cluster).await?,
-        "a dry run has moved something"
-    );
+    ensure!(planned.len() == 1 && planned[0].to == cluster.node(4)?, "{planned:?}");
+    ensure!(before == placements(&cluster).await?, "a dry run has moved something");
     cluster.pm(&["cluster", "rebalance"]).await?.success()?;
 
     cluster.runs_on("web", 3).await?;
-    let output = cluster
-        .pm(&["cluster", "rebalance"])
-        .await?
-        .success()?
-        .stdout;
+    let output = cluster.pm(&["cluster", "rebalance"]).await?.success()?.stdout;
     ensure!(output == "Nothing to move.\n", "{output}");
     ensure!(cluster.instances("single").await?[0].node == cluster.node(2)?);
     let audit = cluster.pm(&["audit"]).await?.success()?.stdout;

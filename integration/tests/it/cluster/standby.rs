@@ -13,52 +13,30 @@ use self::shop::{Shop, now};
 use super::faults::Fault;
 
 /// The faults of one machine.
-const FAULTS: [Fault; 5] = [
-    Fault::PowerCut,
-    Fault::CutOff,
-    Fault::Frozen,
-    Fault::FullDisk,
-    Fault::WrongClock,
-];
+const FAULTS: [Fault; 5] = [Fault::PowerCut, Fault::CutOff, Fault::Frozen, Fault::FullDisk, Fault::WrongClock];
 /// A time after which every lease has expired.
 const LEASES_END: Duration = Duration::from_secs(5);
 
 fn number_in(variable: &str) -> Result<Option<u64>> {
-    Ok(std::env::var(variable)
-        .ok()
-        .map(|text| text.parse())
-        .transpose()?)
+    Ok(std::env::var(variable).ok().map(|text| text.parse()).transpose()?)
 }
 
 /// Waits for a line in the log of the database's servers.
 async fn logged(shop: &Shop, part: &str) -> Result<String> {
     eventually(&format!("a server logs `{part}`"), || async {
-        let log = shop
-            .pm(&["logs", "db.shop", "--lines", "2000"])
-            .await
-            .ok()?;
-        log.lines()
-            .rfind(|line| line.contains(part))
-            .map(str::to_owned)
+        let log = shop.pm(&["logs", "db.shop", "--lines", "2000"]).await.ok()?;
+        log.lines().rfind(|line| line.contains(part)).map(str::to_owned)
     })
     .await
 }
 
 /// Adds a standby to a running database, which ends its direct connections. Returns the primary's own URL.
 async fn add_standby(shop: &Shop) -> Result<String> {
-    let url = shop
-        .pm(&["run", "shop", "--", "printenv", "DATABASE_URL"])
-        .await?;
+    let url = shop.pm(&["run", "shop", "--", "printenv", "DATABASE_URL"]).await?;
     // Programs of the machine do not know the name that the application uses.
     let server = shop.cluster.instances("db.shop").await?.remove(0);
-    let address = shop
-        .cluster
-        .network
-        .address(shop.cluster.machine_of(server.node)?);
-    let url = url.replace(
-        "@db:5432",
-        &format!("@{address}:{}", server.port.unwrap_or_default()),
-    );
+    let address = shop.cluster.network.address(shop.cluster.machine_of(server.node)?);
+    let url = url.replace("@db:5432", &format!("@{address}:{}", server.port.unwrap_or_default()));
     let before = shop.pm(&["service", "show", "shop"]).await?;
 
     let sleep = [url.trim(), "-c", "SELECT pg_sleep(600)"];
@@ -72,11 +50,7 @@ async fn add_standby(shop: &Shop) -> Result<String> {
         shop.sql(sleeping).await
     };
     let (direct, remaining) = tokio::try_join!(shop.cluster.run_on(1, "psql", &sleep), added)?;
-    assert!(
-        direct.stderr.contains("terminating connection"),
-        "{}",
-        direct.stderr
-    );
+    assert!(direct.stderr.contains("terminating connection"), "{}", direct.stderr);
     assert_eq!(remaining, "0");
     eventually("the application reaches its database by name", || async {
         let view = shop.cluster.application("shop").await.ok()?;
@@ -86,10 +60,7 @@ async fn add_standby(shop: &Shop) -> Result<String> {
 
     let after = shop.pm(&["service", "show", "shop"]).await?;
     assert!(before.contains("is lost with node"), "{before}");
-    assert!(
-        after.contains("is in sync") && after.contains("left to apply"),
-        "{after}"
-    );
+    assert!(after.contains("is in sync") && after.contains("left to apply"), "{after}");
     Ok(url.trim().to_owned())
 }
 
@@ -99,28 +70,15 @@ async fn split_brain(shop: &mut Shop, url: &str) -> Result<()> {
 
     shop.inject(primary, Fault::CutOff).await?;
     let mut psql = vec![url, "-c", "SET synchronous_commit = local"];
-    psql.extend([
-        "-c",
-        "CREATE TABLE a ()",
-        "-c",
-        "CREATE TABLE b ()",
-        "-c",
-        "CREATE TABLE c ()",
-    ]);
-    shop.cluster
-        .run_on(primary, "psql", &psql)
-        .await?
-        .success()?;
+    psql.extend(["-c", "CREATE TABLE a ()", "-c", "CREATE TABLE b ()", "-c", "CREATE TABLE c ()"]);
+    shop.cluster.run_on(primary, "psql", &psql).await?.success()?;
     shop.counts().await?;
     shop.repair()?;
 
     assert_eq!(shop.synced_pair().await?, (standby, primary));
     let dropped = logged(shop, "unacknowledged commits").await?;
     // The application and autovacuum may have added a few of their own.
-    assert!(
-        (3..10).any(|count| dropped.contains(&format!("dropping {count} "))),
-        "{dropped}"
-    );
+    assert!((3..10).any(|count| dropped.contains(&format!("dropping {count} "))), "{dropped}");
     Ok(())
 }
 
@@ -136,16 +94,9 @@ async fn move_and_drain(shop: &Shop) -> Result<()> {
     let started = now();
     shop.pm(&["node", "drain", &node]).await?;
 
-    assert_eq!(
-        shop.pair_where(|pair| pair.0 != standby && pair.1 != standby)
-            .await?
-            .0,
-        primary
-    );
+    assert_eq!(shop.pair_where(|pair| pair.0 != standby && pair.1 != standby).await?.0, primary);
     println!("drain: {} ms", shop.history()?.longest_outage(started));
-    shop.cluster
-        .wait_for_exactly("db.shop", 2, &[standby])
-        .await?;
+    shop.cluster.wait_for_exactly("db.shop", 2, &[standby]).await?;
     shop.pm(&["node", "undrain", &node]).await.map(drop)
 }
 
@@ -165,14 +116,8 @@ async fn lose_pacemakers_and_standby(shop: &mut Shop) -> Result<()> {
     assert!(reason.contains("pm service force-primary"), "{reason}");
     assert_eq!(shop.history()?.writes_since(stopped), 0);
     let force = ["service", "force-primary", "db.shop", "--yes"];
-    shop.cluster
-        .run_on(standby, "pm", &force)
-        .await?
-        .failure()?;
-    shop.cluster
-        .run_on(primary, "pm", &force)
-        .await?
-        .success()?;
+    shop.cluster.run_on(standby, "pm", &force).await?.failure()?;
+    shop.cluster.run_on(primary, "pm", &force).await?.success()?;
     shop.counts().await?;
 
     shop.repair()?;
@@ -197,16 +142,8 @@ async fn standby_is_added_takes_over_and_is_removed_without_losing_a_write() -> 
     shop.pm(&["service", "standby", "shop", "--off"]).await?;
     shop.cluster.wait_for_exactly("db.shop", 1, &[]).await?;
 
-    assert_eq!(
-        shop.sql("SELECT pg_postmaster_start_time()").await?,
-        started
-    );
-    let releases = shop
-        .cluster
-        .application("shop")
-        .await?
-        .current
-        .context("it has a version")?;
+    assert_eq!(shop.sql("SELECT pg_postmaster_start_time()").await?, started);
+    let releases = shop.cluster.application("shop").await?.current.context("it has a version")?;
     assert_eq!(releases.0, 2, "no failover needs a release");
     shop.finish().await
 }
@@ -221,22 +158,12 @@ async fn direct_connections_to_a_frozen_primary_are_cut_by_the_failover() -> Res
         Some(listed.stdout.lines().count())
     };
     let server = shop.cluster.network.processes(primary)?;
-    let gate = server.iter().find(|process| {
-        process
-            .command_line()
-            .starts_with("pm default/db.shop server")
-    });
+    let gate = server.iter().find(|process| process.command_line().starts_with("pm default/db.shop server"));
     let gate = gate.context("the primary has a supervisor")?;
-    eventually("the instance next to it has no relay", || async {
-        direct().await.filter(|count| *count > 0)
-    })
-    .await?;
+    eventually("the instance next to it has no relay", || async { direct().await.filter(|count| *count > 0) }).await?;
 
     gate.pause();
-    let cut = eventually("its connection is cut", || async {
-        direct().await.filter(|count| *count == 0)
-    })
-    .await;
+    let cut = eventually("its connection is cut", || async { direct().await.filter(|count| *count == 0) }).await;
     let counted = shop.counts().await;
     gate.resume();
 
@@ -245,12 +172,7 @@ async fn direct_connections_to_a_frozen_primary_are_cut_by_the_failover() -> Res
 }
 
 /// Causes faults, lets them last until the database serves or `limit` is over, and prints the outage.
-async fn measure(
-    shop: &mut Shop,
-    name: &str,
-    faults: &[(u8, Fault)],
-    limit: Option<Duration>,
-) -> Result<()> {
+async fn measure(shop: &mut Shop, name: &str, faults: &[(u8, Fault)], limit: Option<Duration>) -> Result<()> {
     let started = now();
     for (machine, fault) in faults {
         shop.inject(*machine, *fault).await?;
@@ -278,12 +200,8 @@ mod gate {
         shop.counts().await?;
         shop.repair()?;
 
-        shop.pair_where(|(new_primary, _)| new_primary == standby)
-            .await?;
-        shop.history()?
-            .check()
-            .context("after the takeover")
-            .map(drop)
+        shop.pair_where(|(new_primary, _)| new_primary == standby).await?;
+        shop.history()?.check().context("after the takeover").map(drop)
     }
 
     /// Each sequence has two or three faults, which overlap and last up to five seconds. `PM_TEST_SEED` is the seed of the
@@ -296,11 +214,7 @@ mod gate {
         let first = number_in("PM_TEST_SEED")?.unwrap_or(1);
 
         // Both times outlast a lease.
-        let longest = if Tier::current() == Tier::Soak {
-            5_000
-        } else {
-            3_500
-        };
+        let longest = if Tier::current() == Tier::Soak { 5_000 } else { 3_500 };
         let count: u64 = rounds(2, 3, 200);
 
         for seed in first..first + count {
@@ -308,21 +222,16 @@ mod gate {
             let (mut random, started) = (fastrand::Rng::with_seed(seed), now());
             print!("seed {seed}, primary {primary}, standby {standby}:");
             for _ in 0..random.u8(2..=3) {
-                let machine =
-                    [primary, primary, standby, standby, 6 - primary - standby][random.usize(..5)];
+                let machine = [primary, primary, standby, standby, 6 - primary - standby][random.usize(..5)];
                 let others = [Fault::NoLeader, Fault::PartedFrom(machine % 3 + 1)];
-                let fault = random
-                    .choice([&FAULTS[..], &others].concat())
-                    .context("there are faults")?;
+                let fault = random.choice([&FAULTS[..], &others].concat()).context("there are faults")?;
                 let time = [100, 500, 1_000, longest][random.usize(..4)];
                 print!(" {fault:?} on {machine} for {time} ms;");
                 shop.inject(machine, fault).await?;
                 lasts(Duration::from_millis(time)).await;
             }
             shop.repair()?;
-            shop.counts()
-                .await
-                .with_context(|| format!("seed {seed}"))?;
+            shop.counts().await.with_context(|| format!("seed {seed}"))?;
 
             let history = shop.history()?;
             println!(" outage {} ms", history.longest_outage(started));
@@ -346,35 +255,17 @@ mod soak {
             for role in ["primary", "standby", "primary"] {
                 let (primary, standby) = shop.synced_pair().await?;
                 let machine = if role == "primary" { primary } else { standby };
-                measure(
-                    &mut shop,
-                    &format!("{fault:?}, {role}"),
-                    &[(machine, fault)],
-                    None,
-                )
-                .await?;
+                measure(&mut shop, &format!("{fault:?}, {role}"), &[(machine, fault)], None).await?;
             }
         }
         let (primary, standby) = shop.synced_pair().await?;
-        measure(
-            &mut shop,
-            "parted",
-            &[(primary, Fault::PartedFrom(standby))],
-            None,
-        )
-        .await?;
+        measure(&mut shop, "parted", &[(primary, Fault::PartedFrom(standby))], None).await?;
         measure(&mut shop, "no leader", &[(primary, Fault::NoLeader)], None).await?;
         for role in ["primary", "standby"] {
             let (primary, standby) = shop.synced_pair().await?;
             let dead = if role == "primary" { primary } else { standby };
             let faults = [(dead, Fault::NoLeader), (dead, Fault::PowerCut)];
-            measure(
-                &mut shop,
-                &format!("no leader and no {role} for 10 s"),
-                &faults,
-                Some(2 * LEASES_END),
-            )
-            .await?;
+            measure(&mut shop, &format!("no leader and no {role} for 10 s"), &faults, Some(2 * LEASES_END)).await?;
         }
         // The machine stays off until the third one has a standby.
         let (primary, standby) = shop.synced_pair().await?;
@@ -384,9 +275,7 @@ mod soak {
 
         assert_eq!(pair, (standby, 6 - primary - standby));
         shop.cluster.wait_all_joined().await?;
-        shop.cluster
-            .wait_for_exactly("db.shop", 2, &[primary])
-            .await?;
+        shop.cluster.wait_for_exactly("db.shop", 2, &[primary]).await?;
         shop.finish().await
     }
 
@@ -399,10 +288,7 @@ mod soak {
         };
         shop.sql("CREATE TABLE answers AS SELECT 42").await?;
 
-        for (change, undo) in [
-            ("stop shop", "start shop"),
-            ("delete shop --yes", "undelete shop"),
-        ] {
+        for (change, undo) in [("stop shop", "start shop"), ("delete shop --yes", "undelete shop")] {
             pm(change).await?;
             pm(undo).await?;
             shop.synced_pair().await?;
@@ -413,16 +299,7 @@ mod soak {
         pm("publish shop --to live --yes").await?;
 
         let query = "psql \"$DATABASE_URL\" -qAtc 'TABLE answers'";
-        let run = [
-            "--workspace",
-            "live",
-            "run",
-            "shop",
-            "--",
-            "sh",
-            "-c",
-            query,
-        ];
+        let run = ["--workspace", "live", "run", "shop", "--", "sh", "-c", query];
         assert_eq!(shop.pm(&run).await?.trim(), "42");
         eventually("the copy has a standby", || async {
             let shown = pm("--workspace live service show shop").await.ok()?;
@@ -441,18 +318,13 @@ async fn minor_update_restarts_both_servers_and_loses_no_write() -> Result<()> {
     for _ in 0..2 {
         let (primary, standby) = shop.synced_pair().await?;
         let before = shop.cluster.instances("db.shop").await?;
-        shop.pm(&["service", "upgrade", "shop", "db", "--yes"])
-            .await?;
+        shop.pm(&["service", "upgrade", "shop", "db", "--yes"]).await?;
         shop.counts().await?;
 
         let after = shop.cluster.instances("db.shop").await?;
         assert_eq!(shop.synced_pair().await?, (standby, primary));
         assert_eq!(after.len(), 2);
-        assert!(
-            after
-                .iter()
-                .all(|new| before.iter().all(|old| old.id != new.id))
-        );
+        assert!(after.iter().all(|new| before.iter().all(|old| old.id != new.id)));
     }
     shop.finish().await
 }

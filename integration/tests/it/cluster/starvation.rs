@@ -19,10 +19,7 @@ impl BusyLoops {
         let cores = std::thread::available_parallelism()?.get();
         let mut loops = Self(Vec::new());
         for _ in 0..cores * 2 {
-            let child = Command::new("sh")
-                .args(["-c", "while :; do :; done"])
-                .stdin(Stdio::null())
-                .spawn()?;
+            let child = Command::new("sh").args(["-c", "while :; do :; done"]).stdin(Stdio::null()).spawn()?;
             loops.0.push(child);
         }
         Ok(loops)
@@ -54,10 +51,7 @@ async fn starved_machine_causes_no_election_and_no_lost_node() -> Result<()> {
     let changes = cluster.term(current_leader).await?.saturating_sub(term);
     println!("machine {leader} led, and {current_leader} does after {changes} further terms");
     ensure!(changes <= CHANGES_MAX, "{changes} terms went by");
-    let after = eventually("the instances are read", || async {
-        placements(&cluster).await.ok()
-    })
-    .await?;
+    let after = eventually("the instances are read", || async { placements(&cluster).await.ok() }).await?;
     ensure!(before == after, "{before:?} became {after:?}");
     cluster.all_agents_run()?;
     cluster.mark_passed();

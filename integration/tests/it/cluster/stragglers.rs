@@ -77,19 +77,12 @@ async fn hung_follower_at_most_doubles_write_latency() -> Result<()> {
         };
         let (before, after) = (latency(started, stopped)?, latency(again, ended)?);
         let during = latency(stopped, resumed)?;
-        println!(
-            "p{percentile}: {before:?} before, {during:?} beside the one that hangs, {after:?} after"
-        );
+        println!("p{percentile}: {before:?} before, {during:?} beside the one that hangs, {after:?} after");
         let bound = at_least.max(2 * before.max(after));
         check_speed("a write while a follower hangs", during, bound);
     }
-    let median = record
-        .median(stopped, resumed)
-        .context("writes during the fault")?;
-    ensure!(
-        median < MAX_LATENCY,
-        "writes waited for the follower: {median:?}"
-    );
+    let median = record.median(stopped, resumed).context("writes during the fault")?;
+    ensure!(median < MAX_LATENCY, "writes waited for the follower: {median:?}");
     ensure!(cluster.leader().await? == leader);
     record.check(&all).await?;
     cluster.mark_passed();

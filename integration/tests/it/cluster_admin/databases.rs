@@ -15,10 +15,9 @@ const STEP: usize = 4;
 
 /// Kills whoever leads, and starts it again.
 async fn replace_leader(admin: &mut Admin) -> Result<()> {
-    let leader = eventually("somebody leads", || async {
-        admin.json(&["cluster", "status"]).await.ok()?["leader"].as_u64()
-    })
-    .await?;
+    let leader =
+        eventually("somebody leads", || async { admin.json(&["cluster", "status"]).await.ok()?["leader"].as_u64() })
+            .await?;
     let machine = u16::try_from(leader)?;
     admin.kill_one(machine).await?;
     admin.start(machine)
@@ -69,17 +68,10 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
         })
         .await
         .with_context(|| admin.logs())?;
-        assert_eq!(
-            count(server.port).await?,
-            "1|1",
-            "after {messages} messages"
-        );
+        assert_eq!(count(server.port).await?, "1|1", "after {messages} messages");
 
         gate.close_after(messages);
-        admin
-            .pm(&["delete", "shop", "--yes", "--detach", "--no-backup"])
-            .await?
-            .success()?;
+        admin.pm(&["delete", "shop", "--yes", "--detach", "--no-backup"]).await?.success()?;
         let was_removed = eventually("it is gone, or who removes it stopped", || async {
             let is_done = is_gone(&admin).await?;
             (is_done || gate.is_closed()).then_some(is_done)
@@ -90,15 +82,8 @@ async fn leader_that_dies_at_any_step_leaves_one_database_or_none() -> Result<()
             kills += 1;
         }
         gate.open();
-        eventually("it is gone", || async {
-            is_gone(&admin).await?.then_some(())
-        })
-        .await?;
-        assert_eq!(
-            count(server.port).await?,
-            "0|0",
-            "after {messages} messages"
-        );
+        eventually("it is gone", || async { is_gone(&admin).await?.then_some(()) }).await?;
+        assert_eq!(count(server.port).await?, "0|0", "after {messages} messages");
         if is_done && was_removed {
             break;
         }

@@ -86,10 +86,7 @@ async fn git_push_reports_a_result_even_if_its_pacemaker_dies() -> Result<()> {
     }
     admin.kill_one(2).await?;
     let (accepted, output) = end_of(push).await?;
-    assert!(
-        accepted || output.contains("fatal") || output.contains("rejected"),
-        "{output}"
-    );
+    assert!(accepted || output.contains("fatal") || output.contains("rejected"), "{output}");
 
     // Other routers lead to whoever lives.
     work.write("second").await?;

@@ -26,12 +26,8 @@ impl Admin {
 }
 
 fn tar(directory: &Path, arguments: &[&str]) -> Result<()> {
-    let output = std::process::Command::new("tar")
-        .arg("-C")
-        .arg(directory)
-        .args(arguments)
-        .status()
-        .context("running tar")?;
+    let output =
+        std::process::Command::new("tar").arg("-C").arg(directory).args(arguments).status().context("running tar")?;
     ensure!(output.success(), "tar ended with {output}");
     Ok(())
 }

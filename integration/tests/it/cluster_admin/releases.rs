@@ -83,19 +83,10 @@ impl Admin {
         if !rustix::process::geteuid().is_root() {
             return self.pm(&isolate).await?.failure().map(drop);
         }
-        let loads = (1..=3).map(|machine| {
-            Ok(Load::start(
-                self.router(machine).parse()?,
-                HOST,
-                CONNECTIONS,
-            ))
-        });
+        let loads = (1..=3).map(|machine| Ok(Load::start(self.router(machine).parse()?, HOST, CONNECTIONS)));
         let loads: Vec<Load> = loads.collect::<Result<_>>()?;
         let output = self.pm(&isolate).await?.success()?;
-        assert!(
-            output.stderr.contains("restarts default/hello"),
-            "{output:?}"
-        );
+        assert!(output.stderr.contains("restarts default/hello"), "{output:?}");
         for load in loads {
             load.wait_for(REQUESTS).await?;
             load.stop().await.all_answered()?;
@@ -135,11 +126,7 @@ impl Admin {
             let mut seen = Vec::new();
             for client in clients.values() {
                 let jobs = client.get(&LIST, (), &JobFilter::default()).await.ok()?;
-                seen.push((
-                    client.workspaces().await.ok()?,
-                    client.nodes().await.ok()?,
-                    jobs,
-                ));
+                seen.push((client.workspaces().await.ok()?, client.nodes().await.ok()?, jobs));
             }
             seen.dedup();
             (seen.len() == 1).then_some(())
@@ -149,11 +136,7 @@ impl Admin {
 }
 
 fn workspace(stub: &str) -> Result<CreateWorkspace> {
-    Ok(CreateWorkspace {
-        name: stub.to_owned(),
-        stub: WorkspaceStub::parse(stub)?,
-        tags: BTreeMap::new(),
-    })
+    Ok(CreateWorkspace { name: stub.to_owned(), stub: WorkspaceStub::parse(stub)?, tags: BTreeMap::new() })
 }
 
 #[tokio::test]
@@ -217,9 +200,7 @@ async fn check_interop(released: Released) -> Result<()> {
     let stubs = async || -> Result<usize> { Ok(clients[&1].workspaces().await?.len()) };
     let count = stubs().await?;
     for stub in ["old-leads-1", "new-leads-2"] {
-        clients[&2]
-            .create_workspace(&workspace(stub)?, stub)
-            .await?;
+        clients[&2].create_workspace(&workspace(stub)?, stub).await?;
     }
     assert_eq!(stubs().await?, count);
     if released.protocol < Released::FIFTH.protocol {
@@ -248,9 +229,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
     assert!(output.contains("install the new pm there"), "{output}");
 
     for (machine, count) in [(2, 2), (3, 3)] {
-        let token = admin
-            .json(&["cluster", "token", "--roles", "heart,router"])
-            .await?;
+        let token = admin.json(&["cluster", "token", "--roles", "heart,router"]).await?;
         admin.join(machine, text(&token["join_command"])?)?;
         admin.wait_for_nodes(count).await?;
     }
@@ -261,19 +240,10 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
         })
         .await?;
         let mut site = TestApp::site("new", "isolated")?;
-        admin
-            .pm(&[
-                "deploy",
-                site.set("/instances/0/quantity", 3.into())?.argument()?,
-            ])
-            .await?
-            .success()?;
+        admin.pm(&["deploy", site.set("/instances/0/quantity", 3.into())?.argument()?]).await?.success()?;
         assert_eq!(admin.json(&["node", "show", "1"]).await?["instances"], 3);
         admin.pm(&["delete", "new", "--yes"]).await?.success()?;
-        admin
-            .pm(&["cluster", "isolate", "--off"])
-            .await?
-            .success()?;
+        admin.pm(&["cluster", "isolate", "--off"]).await?.success()?;
     }
     let mut site = TestApp::site("hello", "one")?;
     site.set("/instances/0/quantity", 3.into())?;
@@ -281,12 +251,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
     for machine in [2, 3] {
         assert_eq!(admin.get_body(machine).await?, "200 one");
     }
-    let expected = [
-        ProtocolVersion::CURRENT,
-        ProtocolVersion(2),
-        ProtocolVersion::FIRST,
-    ]
-    .map(|release| release.0);
+    let expected = [ProtocolVersion::CURRENT, ProtocolVersion(2), ProtocolVersion::FIRST].map(|release| release.0);
     let nodes = eventually("all have said their release", || async {
         let nodes = admin.wait_for_nodes(3).await.ok()?;
         let releases: Vec<_> = nodes.iter().map(|node| &node["release"]).collect();
@@ -295,9 +260,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
     .await
     .with_context(|| admin.logs())?;
     for node in nodes {
-        let view = admin
-            .json(&["node", "show", &node["id"].to_string()])
-            .await?;
+        let view = admin.json(&["node", "show", &node["id"].to_string()]).await?;
         assert_eq!(view["instances"], 1, "{view}");
     }
     old_routers_keep_a_private_application_closed(&mut admin).await
@@ -305,15 +268,7 @@ async fn older_agents_join_new_pacemakers_only_as_heart_and_router() -> Result<(
 
 async fn old_routers_keep_a_private_application_closed(admin: &mut Admin) -> Result<()> {
     let status = async |router: String| {
-        Some(
-            Connection::open(router.parse().ok()?)
-                .await
-                .ok()?
-                .get(HOST, "/")
-                .await
-                .ok()?
-                .status,
-        )
+        Some(Connection::open(router.parse().ok()?).await.ok()?.get(HOST, "/").await.ok()?.status)
     };
     admin.pm(&["access", "login", "hello"]).await?.success()?;
     for machine in [2, 3] {
@@ -333,9 +288,7 @@ async fn old_routers_keep_a_private_application_closed(admin: &mut Admin) -> Res
 #[tokio::test]
 async fn data_written_by_older_agents_loads_completely() -> Result<()> {
     for released in Released::ALL {
-        check_data_loads(released)
-            .await
-            .with_context(|| format!("{released:?}"))?;
+        check_data_loads(released).await.with_context(|| format!("{released:?}"))?;
     }
     Ok(())
 }

@@ -38,9 +38,7 @@ impl Admin {
     }
 
     async fn token(&self, arguments: &[&str]) -> Result<String> {
-        let created = self
-            .json(&[&["token", "create"], arguments].concat())
-            .await?;
+        let created = self.json(&[&["token", "create"], arguments].concat()).await?;
         Ok(text(&created["token"])?.to_owned())
     }
 
@@ -69,24 +67,11 @@ impl Admin {
     }
 
     /// Asks one machine's API, and gives status and text.
-    async fn request(
-        &self,
-        machine: u16,
-        token: &str,
-        method: &str,
-        path: &str,
-    ) -> Result<(u16, String)> {
-        let client = reqwest::Client::builder()
-            .danger_accept_invalid_certs(true)
-            .no_proxy()
-            .build()?;
+    async fn request(&self, machine: u16, token: &str, method: &str, path: &str) -> Result<(u16, String)> {
+        let client = reqwest::Client::builder().danger_accept_invalid_certs(true).no_proxy().build()?;
         let url = format!("https://{}{path}", self.api(machine));
         let method = reqwest::Method::from_bytes(method.as_bytes())?;
-        let answer = client
-            .request(method, url)
-            .bearer_auth(token)
-            .send()
-            .await?;
+        let answer = client.request(method, url).bearer_auth(token).send().await?;
         Ok((answer.status().as_u16(), answer.text().await?))
     }
 }
@@ -94,10 +79,7 @@ impl Admin {
 async fn refused_channel_names_the_missing_role(admin: &Admin, token: &str) -> Result<()> {
     let add = ["notify", "add", "email", "laura@example.com"];
     let refused = admin.pm_by(token, &add).await?.failure()?.stderr;
-    ensure!(
-        refused.contains("the role `developer`") && refused.contains("--me"),
-        "{refused}"
-    );
+    ensure!(refused.contains("the role `developer`") && refused.contains("--me"), "{refused}");
     Ok(())
 }
 
@@ -107,10 +89,7 @@ async fn deploy_both(admin: &Admin) -> Result<()> {
         let mut application = TestApp::command(name, "python3 -u -m http.server %(port)d")?;
         let cron = json!({ "name": "sweep", "runspec": "0 0 1 1 *", "uri": "/" });
         application.set("/instances/0/crons", json!([cron]))?;
-        admin
-            .pm(&["deploy", application.argument()?])
-            .await?
-            .success()?;
+        admin.pm(&["deploy", application.argument()?]).await?.success()?;
     }
     Ok(())
 }
@@ -119,16 +98,9 @@ async fn deploy_both(admin: &Admin) -> Result<()> {
 async fn users_see_only_their_own_applications() -> Result<()> {
     let mut admin = Admin::with_three_pacemakers().await?;
     deploy_both(&admin).await?;
-    let laura = admin
-        .user("laura", &["--app", "tea", "--role", "operator"])
-        .await?;
+    let laura = admin.user("laura", &["--app", "tea", "--role", "operator"]).await?;
     // What she gives a program ends with her.
-    let created = admin.pm_by(
-        &laura,
-        &[
-            "token", "create", "build", "--app", "tea", "--format", "json",
-        ],
-    );
+    let created = admin.pm_by(&laura, &["token", "create", "build", "--app", "tea", "--format", "json"]);
     let created: Value = created.await?.success()?.json()?;
     let build = text(&created["token"])?.to_owned();
     admin.pm_by(&build, &["restart", "tea"]).await?.success()?;
@@ -145,11 +117,7 @@ async fn users_see_only_their_own_applications() -> Result<()> {
         &["token", "list"],
     ] {
         let output = admin.pm_by(&laura, verb).await?.success()?;
-        ensure!(
-            !output.stdout.contains(OTHERS),
-            "{verb:?}: {}",
-            output.stdout
-        );
+        ensure!(!output.stdout.contains(OTHERS), "{verb:?}: {}", output.stdout);
     }
     let refused = admin.pm_by(&laura, &["user", "list"]).await?;
     let refused = refused.failure()?.stderr;
@@ -166,10 +134,7 @@ async fn users_see_only_their_own_applications() -> Result<()> {
     let mut watching = admin.command_by(&laura, &["logs", "tea", "-f"])?.spawn()?;
     let get_status = || async { admin.pm_by(&laura, &["status"]).await.ok()?.success().ok() };
     eventually("she is let in", get_status).await?;
-    admin
-        .pm(&["user", "remove", "laura", "--yes"])
-        .await?
-        .success()?;
+    admin.pm(&["user", "remove", "laura", "--yes"]).await?.success()?;
     let ended = tokio::time::timeout(Duration::from_secs(10), watching.wait()).await;
     ensure!(!ended.context("she watches on")??.success());
     for machine in [1, 2, 3] {
@@ -189,10 +154,7 @@ async fn users_see_only_their_own_applications() -> Result<()> {
         Some(audit.stdout)
     })
     .await?;
-    assert!(
-        audit.contains("laura") && audit.contains("restarted"),
-        "{audit}"
-    );
+    assert!(audit.contains("laura") && audit.contains("restarted"), "{audit}");
     Ok(())
 }
 

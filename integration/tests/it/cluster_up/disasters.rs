@@ -37,49 +37,24 @@ enum Event {
 async fn applications_keep_their_data_through_disasters() -> Result<()> {
     use Event::{AllLost, Clone, Drain, MachineLost, Move, Restore};
     use Row::{Files, Image, Mariadb, Network, Plain, Redis, Sleeper, Sqlite, Standby};
-    let rows = [
-        Standby, Network, Files, Image, Plain, Mariadb, Redis, Sleeper, Sqlite,
-    ];
+    let rows = [Standby, Network, Files, Image, Plain, Mariadb, Redis, Sleeper, Sqlite];
     let events = [Clone, Restore, Move, Drain, MachineLost, AllLost];
-    require(&[
-        need::POSTGRES,
-        need::MARIADB,
-        need::REDIS,
-        need::BUILDAH,
-        need::BUSYBOX,
-        need::SQLITE,
-    ]);
+    require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDAH, need::BUSYBOX, need::SQLITE]);
     let servers = &Servers::boot_with(4, System::WithPrograms).await?;
     servers.run("pm up --minimal one two three").await?;
     let computer = servers.computer();
-    let deployments = stream::iter(rows)
-        .take(rounds(3, 3, 9))
-        .map(|row| Counter::deploy((&computer, servers.port(1, 80)), row, ""));
+    let deployments =
+        stream::iter(rows).take(rounds(3, 3, 9)).map(|row| Counter::deploy((&computer, servers.port(1, 80)), row, ""));
     let all: &[Counter] = &deployments.buffered(2).try_collect::<Vec<_>>().await?;
     // A schedule starts the archive at once.
-    for_all(all, async |one| {
-        one.service("backup --every 24")
-            .await
-            .and(one.write().await)
-    })
-    .await?;
+    for_all(all, async |one| one.service("backup --every 24").await.and(one.write().await)).await?;
 
     for event in events.into_iter().skip(rounds(1, 1, 0)) {
         let started = Instant::now();
         let outcome = match event {
-            Clone => {
-                stream::iter(all)
-                    .map(Ok)
-                    .try_for_each_concurrent(2, clone)
-                    .await
-            }
+            Clone => stream::iter(all).map(Ok).try_for_each_concurrent(2, clone).await,
             Restore => for_all(all, restore).await,
-            Move => {
-                for_all(all, async |one| {
-                    one.while_writing(move_through(one, &[1, 2])).await
-                })
-                .await
-            }
+            Move => for_all(all, async |one| one.while_writing(move_through(one, &[1, 2])).await).await,
             Drain => drain(servers, all).await,
             MachineLost => lose_machine(servers, all).await,
             AllLost => lose_all(servers, all).await,
@@ -88,11 +63,7 @@ async fn applications_keep_their_data_through_disasters() -> Result<()> {
 
         for_all(all, async |one| {
             let found = one.has_all_up_to(u32::MAX).await?.len();
-            println!(
-                "{event:?}, {:?}: all {found} numbers after {:.0?}",
-                one.row,
-                started.elapsed()
-            );
+            println!("{event:?}, {:?}: all {found} numbers after {:.0?}", one.row, started.elapsed());
             Ok(())
         })
         .await
@@ -116,24 +87,16 @@ Err(error.context(one.computer.try_run(&line).await?.stdout))
 async fn restore(one: &Counter) -> Result<()> {
     let before = one.write().await?;
     let backup = one.while_writing(one.service("backup")).await?;
-    ensure!(
-        one.target.ends_with(" db") || backup.contains("are of one moment"),
-        "{backup}"
-    );
+    ensure!(one.target.ends_with(" db") || backup.contains("are of one moment"), "{backup}");
     let after = one.write().await?;
     let live = one.acknowledged.borrow().clone();
 
     let restored = one.service("restore --yes").await?;
 
     ensure_contains(&restored, &["pm job abort", "The data is from"])?;
-    ensure!(
-        !one.has_all_up_to(before).await?.contains(&after),
-        "nothing was restored"
-    );
+    ensure!(!one.has_all_up_to(before).await?.contains(&after), "nothing was restored");
     one.acknowledged.replace(live);
-    run_suggested(&one.computer, &restored, "pm service restore")
-        .await
-        .map(drop)
+    run_suggested(&one.computer, &restored, "pm service restore").await.map(drop)
 }
 
 async fn clone(one: &Counter) -> Result<()> {
@@ -143,31 +106,17 @@ async fn clone(one: &Counter) -> Result<()> {
     }
     twin.acknowledged.replace(one.acknowledged.borrow().clone());
 
-    one.computer
-        .run(&format!(
-            "pm service clone {} {} --yes",
-            one.name, twin.name
-        ))
-        .await?;
+    one.computer.run(&format!("pm service clone {} {} --yes", one.name, twin.name)).await?;
 
-    twin.has_all_up_to(u32::MAX)
-        .await
-        .context(twin.name.clone())?;
-    one.computer
-        .run(&format!("pm app delete {} --yes --no-backup", twin.name))
-        .await
-        .map(drop)
+    twin.has_all_up_to(u32::MAX).await.context(twin.name.clone())?;
+    one.computer.run(&format!("pm app delete {} --yes --no-backup", twin.name)).await.map(drop)
 }
 
 /// Moves the data to each node, unless it is there.
 async fn move_through(one: &Counter, nodes: &[u8]) -> Result<()> {
     for node in nodes {
         settle(one).await?;
-        if !one
-            .service("show")
-            .await?
-            .contains(&format!("the live data, on node {node}"))
-        {
+        if !one.service("show").await?.contains(&format!("the live data, on node {node}")) {
             one.service(&format!("move --yes --to {node}")).await?;
         }
     }
@@ -176,29 +125,18 @@ async fn move_through(one: &Counter, nodes: &[u8]) -> Result<()> {
 
 /// Waits for the release that follows the move of a server, and for the standby.
 async fn settle(one: &Counter) -> Result<()> {
-    one.until("the standby is in sync", |service| {
-        service.standby.as_ref().is_none_or(StandbyView::has_copy)
-    })
-    .await?;
+    one.until("the standby is in sync", |service| service.standby.as_ref().is_none_or(StandbyView::has_copy)).await?;
     let jobs = format!("pm job list {}", one.name);
-    eventually("no job runs", async || {
-        one.computer
-            .run(&jobs)
-            .await
-            .ok()
-            .filter(|jobs| !jobs.contains("running"))
-    })
-    .await
-    .map(drop)
+    eventually("no job runs", async || one.computer.run(&jobs).await.ok().filter(|jobs| !jobs.contains("running")))
+        .await
+        .map(drop)
 }
 
 /// All data is on node 2, and one command moves it.
 async fn drain(servers: &Servers, all: &[Counter]) -> Result<()> {
     servers.run("pm node drain 2 --yes --detach").await?;
     for_all(all, async |one| {
-        let drained = one
-            .while_writing(servers.run("pm node drain 2 --yes"))
-            .await?;
+        let drained = one.while_writing(servers.run("pm node drain 2 --yes")).await?;
         ensure_contains(&drained, &["Node 2 is empty"])?;
         let service = one.service("show").await?;
         ensure!(!service.contains("the live data, on node 2"), "{service}");
@@ -217,14 +155,8 @@ async fn write_to_archive(one: &Counter) -> Result<()> {
     let output = one.service("show").await?;
     ensure!(!output.contains("a hole"), "{output}");
     let written = Some(wall_clock());
-    one.write()
-        .await
-        .map(|last| one.acknowledged.borrow_mut().remove(&last))?;
-    let archived = || {
-        one.until("the write is archived", |service| {
-            service.sources().any(|copy| copy.at > written)
-        })
-    };
+    one.write().await.map(|last| one.acknowledged.borrow_mut().remove(&last))?;
+    let archived = || one.until("the write is archived", |service| service.sources().any(|copy| copy.at > written));
     // A round takes as long as the tests wait.
     if archived().await.is_err() {
         archived().await?;
@@ -248,31 +180,16 @@ async fn lose_machine(servers: &Servers, all: &[Counter]) -> Result<()> {
     servers.network.cut_power(&[3])?;
 
     let advice = eventually("the machine is missed", async || {
-        servers
-            .run("pm why files")
-            .await
-            .ok()
-            .filter(|text| text.contains("lost for good"))
+        servers.run("pm why files").await.ok().filter(|text| text.contains("lost for good"))
     })
     .await?;
     ensure!(!advice.contains("gets requests"), "{advice}");
     // S7: the application itself may run on another machine.
     let linked = servers.run("pm why network").await?;
-    ensure_contains(
-        &linked,
-        &[
-            "the data of `db` is on node 3",
-            "`pm service restore network db`",
-        ],
-    )?;
-    ensure!(
-        !linked.contains("state: running") && !linked.contains("add a node"),
-        "{linked}"
-    );
+    ensure_contains(&linked, &["the data of `db` is on node 3", "`pm service restore network db`"])?;
+    ensure!(!linked.contains("state: running") && !linked.contains("add a node"), "{linked}");
     let removed = eventually("the node is removed", async || {
-        run_suggested(&servers.computer(), &advice, "pm node remove")
-            .await
-            .ok()
+        run_suggested(&servers.computer(), &advice, "pm node remove").await.ok()
     })
     .await?;
     for_all(all, async |one| {
@@ -282,9 +199,7 @@ async fn lose_machine(servers: &Servers, all: &[Counter]) -> Result<()> {
             _ => "restore",
         };
         let words = format!("pm service {verb} {}", one.target);
-        run_suggested(&one.computer, &removed, &words)
-            .await
-            .map(drop)
+        run_suggested(&one.computer, &removed, &words).await.map(drop)
     })
     .await
 }
@@ -293,14 +208,10 @@ async fn lose_machine(servers: &Servers, all: &[Counter]) -> Result<()> {
 async fn recover_before(one: &Counter, before: Timestamp) -> Result<()> {
     let expected = one.last_before(before);
     one.write().await?;
-    one.service(&format!("restore --to {before} --into before"))
-        .await?;
+    one.service(&format!("restore --to {before} --into before")).await?;
     let query = "SELECT 'last=' || max(number) || '.' FROM numbers";
     let shell = format!("echo \"{query}\" | pm service shell standby before");
-    ensure_contains(
-        &one.computer.run(&shell).await?,
-        &[&format!("last={expected}.")],
-    )
+    ensure_contains(&one.computer.run(&shell).await?, &[&format!("last={expected}.")])
 }
 
 async fn lose_all(servers: &Servers, all: &[Counter]) -> Result<()> {
@@ -314,15 +225,10 @@ async fn lose_all(servers: &Servers, all: &[Counter]) -> Result<()> {
     for_all(all, settle).await?;
 
     servers.network.cut_power(&[1, 2])?;
-    let restored = servers
-        .run("pm up --minimal four --restore cluster.tar --yes")
-        .await?;
+    let restored = servers.run("pm up --minimal four --restore cluster.tar --yes").await?;
 
     for one in all {
         one.router.set(servers.port(4, 80));
     }
-    ensure_contains(
-        &restored,
-        &["Restored the archive into `db` of `standby`. The data is from"],
-    )
+    ensure_contains(&restored, &["Restored the archive into `db` of `standby`. The data is from"])
 }

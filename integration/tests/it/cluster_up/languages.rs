@@ -19,23 +19,13 @@ async fn check(system: System, count: u8, (before, after): (&str, &str)) -> Resu
     let variables = format!("mirror={} wheels={}", mirror.url, wheels.display());
 
     let steps = format!("up_with_mirror in_python in_node second_application {before}");
-    servers
-        .run_steps("languages.sh", &variables, &steps)
-        .await?;
+    servers.run_steps("languages.sh", &variables, &steps).await?;
     mirror.stop().await?;
-    servers
-        .run_steps("languages.sh", &variables, "remove_own_programs")
-        .await?;
+    servers.run_steps("languages.sh", &variables, "remove_own_programs").await?;
     servers.network.cut_power(&[1])?;
     servers.switch_on(&[1]).await?;
 
-    servers
-        .run_steps(
-            "languages.sh",
-            &variables,
-            &format!("all_start_again {after}"),
-        )
-        .await
+    servers.run_steps("languages.sh", &variables, &format!("all_start_again {after}")).await
 }
 
 mod gate {
@@ -52,15 +42,7 @@ mod soak {
 
     #[tokio::test]
     async fn every_language_runs_on_minimal_debian_12() -> Result<()> {
-        check(
-            System::Empty,
-            3,
-            (
-                OTHERS,
-                "new_node_needs_nothing restored_cluster_needs_nothing",
-            ),
-        )
-        .await
+        check(System::Empty, 3, (OTHERS, "new_node_needs_nothing restored_cluster_needs_nothing")).await
     }
 
     #[tokio::test]

@@ -16,10 +16,7 @@ use testing::{need, require};
 use super::servers::{Computer, Servers, System};
 use crate::toolchains::mirror::Mirror;
 
-const SCRIPT: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/it/cluster_up/patching.sh"
-);
+const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster_up/patching.sh");
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// Each write starts `psql`.
 const WRITE_INTERVAL: Duration = Duration::from_millis(400);
@@ -64,12 +61,7 @@ async fn write_numbers(routers: &[SocketAddr], acknowledged: &RefCell<BTreeSet<u
             let path = format!("/cgi-bin/numbers?{number}");
             let mut connection = Connection::open(*router).await?;
             let response = connection.get("numbers.test", &path).await?;
-            ensure!(
-                response.status == 200,
-                "{} {:.200}",
-                response.status,
-                response.text()
-            );
+            ensure!(response.status == 200, "{} {:.200}", response.status, response.text());
             anyhow::Ok(())
         };
         match tokio::time::timeout(WRITE_TIMEOUT, write).await {
@@ -90,9 +82,7 @@ async fn complete_reboots(servers: &mut Servers) -> Result<()> {
             println!("machine {machine} has shut down");
             // The network namespace outlives the container, but a real kernel forgets its rules.
             let namespace = servers.network.namespace(machine);
-            servers
-                .run(&format!("ip netns exec {namespace} nft flush ruleset"))
-                .await?;
+            servers.run(&format!("ip netns exec {namespace} nft flush ruleset")).await?;
             servers.switch_on(&[machine]).await?;
         }
         lasts(POWER_INTERVAL).await;
@@ -118,23 +108,14 @@ async fn run_counted(
     let resumed = more_writes().await;
 
     let (requests, expected) = (balancer.take_requests(), acknowledged.borrow().clone());
-    println!(
-        "measured {step}: {requests:?}, {} acknowledged writes so far",
-        expected.len()
-    );
+    println!("measured {step}: {requests:?}, {} acknowledged writes so far", expected.len());
     result.and(resumed)?;
     administrator.run("stored_numbers").await?;
     let stored = fs::read_to_string(administrator.computer.0.join("stored"))?;
-    let stored = stored
-        .split_whitespace()
-        .map(str::parse)
-        .collect::<Result<BTreeSet<u32>, _>>()?;
+    let stored = stored.split_whitespace().map(str::parse).collect::<Result<BTreeSet<u32>, _>>()?;
     let lost: Vec<_> = expected.difference(&stored).collect();
     ensure!(lost.is_empty(), "`{step}` lost the writes {lost:?}");
-    ensure!(
-        requests.sent > 0 && requests.failed == 0,
-        "`{step}`: {requests:?}"
-    );
+    ensure!(requests.sent > 0 && requests.failed == 0, "`{step}`: {requests:?}");
     Ok(())
 }
 
@@ -157,9 +138,7 @@ async fn patch(servers: &mut Servers, administrator: &Administrator) -> Result<(
         () = write_numbers(&routers, &acknowledged) => bail!("the writes have ended"),
         result = complete_reboots(servers) => result?,
     }
-    administrator
-        .record(administrator.run("nothing_reboots_unasked").await)
-        .await;
+    administrator.record(administrator.run("nothing_reboots_unasked").await).await;
     administrator.run("stops_at_a_server_that_stays_off").await
 }
 

@@ -14,25 +14,14 @@ async fn check(system: System, steps: &str, pattern: &str) -> Result<()> {
     let mirror = Mirror::start(servers.network.observer()).await?;
     let wheels = need::RATTLER.path().join("wheels");
     let variables = format!("mirror={} wheels={}", mirror.url, wheels.display());
-    servers
-        .run_steps(
-            "languages.sh",
-            &variables,
-            &format!("up_with_mirror prepare_for_recipes {steps}"),
-        )
-        .await?;
+    servers.run_steps("languages.sh", &variables, &format!("up_with_mirror prepare_for_recipes {steps}")).await?;
     let site = Site::Server(&servers);
     let list = format!("pm install | awk 'NR > 1 && !/^warning/ && /{pattern}/ {{ print $1 }}'");
     let names = site.run(&list).await?;
     let mut failed = Vec::new();
 
     for name in names.lines() {
-        let result = async {
-            Trial::prepare(&site, name)
-                .await?
-                .check_installation()
-                .await
-        };
+        let result = async { Trial::prepare(&site, name).await?.check_installation().await };
         let result = result.await;
         println!("--- {name}: {result:?}");
         failed.extend(result.err().map(|_| name));
@@ -58,11 +47,6 @@ mod soak {
 
     #[tokio::test]
     async fn recipes_from_debian_run_on_a_server_without_apt() -> Result<()> {
-        check(
-            System::Empty,
-            "become_another_system",
-            "^wordpress|^mediawiki",
-        )
-        .await
+        check(System::Empty, "become_another_system", "^wordpress|^mediawiki").await
     }
 }

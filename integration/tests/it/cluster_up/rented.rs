@@ -13,10 +13,7 @@ use super::servers::{Servers, System};
 async fn run(servers: &Servers, steps: &str) -> Result<()> {
     let network = &servers.network;
     let [_, _, number, _] = network.observer().octets();
-    let variables = format!(
-        "number={number} count={} packaging={PACKAGING}",
-        network.machines() - 2
-    );
+    let variables = format!("number={number} count={} packaging={PACKAGING}", network.machines() - 2);
     servers.run_steps("rented.sh", &variables, steps).await
 }
 
@@ -41,8 +38,7 @@ async fn ports_stay_closed_and_own_networks_work_through_reloads_and_reboots() -
         only_public_ports_are_open own_network_works allow_a_network no_transit blocked_way_out_is_found";
     run(&servers, steps).await?;
 
-    let load =
-        Load::start_without_keep_alive(servers.port(1, 80), "web.shop.default.apps.example.test");
+    let load = Load::start_without_keep_alive(servers.port(1, 80), "web.shop.default.apps.example.test");
     load.wait_for(10).await?;
     run(&servers, "restart_twice").await?;
     load.stop().await.all_answered()?;
@@ -62,19 +58,11 @@ mod soak {
     #[tokio::test]
     async fn three_commands_work_on_minimal_debian_12() -> Result<()> {
         let servers = rent(1, System::Empty).await?;
-        run(
-            &servers,
-            &format!("{README} build_an_image add_more_runtimes next_to_ufw next_to_firewalld"),
-        )
-        .await
+        run(&servers, &format!("{README} build_an_image add_more_runtimes next_to_ufw next_to_firewalld")).await
     }
 
     #[tokio::test]
     async fn three_commands_work_on_minimal_debian_13() -> Result<()> {
-        run(
-            &rent(1, System::Debian13).await?,
-            &format!("{README} build_an_image add_more_runtimes"),
-        )
-        .await
+        run(&rent(1, System::Debian13).await?, &format!("{README} build_an_image add_more_runtimes")).await
     }
 }

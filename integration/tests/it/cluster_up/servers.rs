@@ -65,18 +65,10 @@ impl Servers {
         fs::write(dir.join("hosts"), hosts)?;
         // Without its debugging information, there is less to upload.
         let program = pm_program()?;
-        let line = format!(
-            "ssh-keygen -qt ed25519 -N '' -f key; mkdir bin; strip -o bin/pm '{}'",
-            program.display()
-        );
+        let line = format!("ssh-keygen -qt ed25519 -N '' -f key; mkdir bin; strip -o bin/pm '{}'", program.display());
         typed(Command::new("bash"), dir, &line).await?.success()?;
 
-        let mut servers = Self {
-            network,
-            system,
-            machines: Vec::new(),
-            directory,
-        };
+        let mut servers = Self { network, system, machines: Vec::new(), directory };
         servers.switch_on(&Vec::from_iter(1..=count)).await?;
         Ok(servers)
     }
@@ -94,26 +86,14 @@ impl Servers {
             typed(Command::new("bash"), dir, &route).await?.success()?;
             let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/cluster_up/boot.sh");
             let mut boot = Command::new("unshare");
-            boot.args(["--mount", "bash"])
-                .args([&script, &debian, &dir.join(&namespace)]);
-            boot.arg(&namespace)
-                .arg(dir.join("key.pub"))
-                .arg(format!("{:?}", self.system));
+            boot.args(["--mount", "bash"]).args([&script, &debian, &dir.join(&namespace)]);
+            boot.arg(&namespace).arg(dir.join("key.pub")).arg(format!("{:?}", self.system));
             let log = File::create(dir.join(format!("{namespace}.log")))?;
-            self.machines.push((
-                *machine,
-                boot.stdin(Stdio::null())
-                    .stdout(log)
-                    .kill_on_drop(true)
-                    .spawn()?,
-            ));
+            self.machines.push((*machine, boot.stdin(Stdio::null()).stdout(log).kill_on_drop(true).spawn()?));
         }
         for machine in machines {
             let sshd = (network.address(*machine), 22);
-            eventually("sshd listens", || async {
-                tokio::net::TcpStream::connect(sshd).await.ok()
-            })
-            .await?;
+            eventually("sshd listens", || async { tokio::net::TcpStream::connect(sshd).await.ok() }).await?;
         }
         Ok(())
     }
@@ -153,9 +133,7 @@ impl Servers {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster_up");
         for step in steps.split_whitespace() {
             let started = std::time::Instant::now();
-            let output = self
-                .run(&format!("{variables}; . {directory}/{script}; {step}"))
-                .await?;
+            let output = self.run(&format!("{variables}; . {directory}/{script}; {step}")).await?;
             println!("--- {step}: {:?}\n{output}", started.elapsed());
         }
         Ok(())
@@ -171,12 +149,7 @@ impl Servers {
     }
 
     /// Waits until a machine responds to a request for `host` and `path` with this text.
-    pub(crate) async fn serves(
-        &self,
-        machine: u8,
-        (host, path): (&str, &str),
-        text: &str,
-    ) -> Result<()> {
+    pub(crate) async fn serves(&self, machine: u8, (host, path): (&str, &str), text: &str) -> Result<()> {
         let poll = || async {
             let mut connection = Connection::open(self.port(machine, 80)).await.ok()?;
             let response = connection.get(host, path).await.ok()?;
@@ -191,20 +164,13 @@ impl Computer {
     pub(crate) fn shell(&self) -> (Command, &'static str) {
         let dir = &self.0;
         let mut command = Command::new("unshare");
-        command
-            .args(["--mount", "bash"])
-            .env_clear()
-            .env("HOME", dir);
-        command.env(
-            "PATH",
-            format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", dir.display()),
-        );
+        command.args(["--mount", "bash"]).env_clear().env("HOME", dir);
+        command.env("PATH", format!("{}/bin:/usr/sbin:/usr/bin:/sbin:/bin", dir.display()));
         command
             .env("PM_SSH_CONFIG", dir.join("ssh_config"))
             .env("PM_WILDCARD_DNS", WILDCARD_DNS)
             .env("PM_CHECK_TARGET", "ns.example.test:53");
-        let prelude =
-            r#"mount --bind hosts /etc/hosts; ssh() { command ssh -F "$PM_SSH_CONFIG" "$@"; }"#;
+        let prelude = r#"mount --bind hosts /etc/hosts; ssh() { command ssh -F "$PM_SSH_CONFIG" "$@"; }"#;
         (command, prelude)
     }
 
@@ -216,11 +182,7 @@ impl Computer {
 
     /// The same for one that must succeed. Returns all of its output.
     pub(crate) async fn run(&self, line: &str) -> Result<String> {
-        let output = self
-            .try_run(line)
-            .await?
-            .success()
-            .context(line.to_owned())?;
+        let output = self.try_run(line).await?.success().context(line.to_owned())?;
         Ok(output.stderr + &output.stdout)
     }
 }

@@ -17,33 +17,20 @@ const PASSWORD: &str = "four quite unrelated words";
 /// The commands of a page. The test's servers need no packages, know their user, and have other hostnames.
 fn commands(page: &str) -> impl Iterator<Item = String> {
     let lines = page.lines().filter(|line| line.starts_with("pm "));
-    lines.map(|line| {
-        line.replace("root@", "")
-            .replace("remove two", "remove 2")
-            .replace("pm up", "pm up --minimal")
-    })
+    lines.map(|line| line.replace("root@", "").replace("remove two", "remove 2").replace("pm up", "pm up --minimal"))
 }
 
 /// Sends a form to the console, as a person's browser would.
 async fn send_form(servers: &Servers, path: &str, fields: &[&str]) -> Result<String> {
     let origin = format!("https://{}", servers.port(1, 4250));
-    let fields: Vec<String> = fields
-        .iter()
-        .map(|field| format!("--data-urlencode '{field}'"))
-        .collect();
-    let curl = format!(
-        "curl --fail-with-body --silent --insecure --noproxy '*' --header 'Origin: {origin}'"
-    );
-    servers
-        .run(&format!("{curl} {} {origin}{path}", fields.join(" ")))
-        .await
+    let fields: Vec<String> = fields.iter().map(|field| format!("--data-urlencode '{field}'")).collect();
+    let curl = format!("curl --fail-with-body --silent --insecure --noproxy '*' --header 'Origin: {origin}'");
+    servers.run(&format!("{curl} {} {origin}{path}", fields.join(" "))).await
 }
 
 /// The word that follows a text.
 fn word_after<'a>(output: &'a str, text: &str) -> Result<&'a str> {
-    let (_, rest) = output
-        .split_once(text)
-        .with_context(|| format!("no `{text}` in {output}"))?;
+    let (_, rest) = output.split_once(text).with_context(|| format!("no `{text}` in {output}"))?;
     Ok(rest.split([' ', '\n', ',']).next().unwrap_or_default())
 }
 
@@ -54,9 +41,7 @@ async fn go_to_production(servers: &Servers, receivers: &Receivers) -> Result<()
     for command in commands(PRODUCTION) {
         if command.starts_with("pm service standby") {
             // The primary must be on the server that will die.
-            let moved = servers
-                .try_run("pm service move shop db --to 2 --yes")
-                .await?;
+            let moved = servers.try_run("pm service move shop db --to 2 --yes").await?;
             if !moved.stderr.contains("already") {
                 moved.success()?;
             }
@@ -77,11 +62,7 @@ async fn go_to_production(servers: &Servers, receivers: &Receivers) -> Result<()
             send_form(
                 servers,
                 "/invitation",
-                &[
-                    &invitation,
-                    &format!("password={PASSWORD}"),
-                    &format!("again={PASSWORD}"),
-                ],
+                &[&invitation, &format!("password={PASSWORD}"), &format!("again={PASSWORD}")],
             )
             .await?;
         }
@@ -99,11 +80,7 @@ async fn run_with_approvals(servers: &Servers, command: &str) -> Result<()> {
         .await?;
         let Ok(number) = word_after(&output.stderr, "/approvals/") else {
             // The status of a cluster with a problem has another exit code.
-            return if command == "pm cluster status" {
-                Ok(())
-            } else {
-                output.success().map(drop)
-            };
+            return if command == "pm cluster status" { Ok(()) } else { output.success().map(drop) };
         };
         let fields = ["name=admin", &format!("password={PASSWORD}"), "code="];
         send_form(servers, &format!("/approvals/{number}"), &fields).await?;
@@ -120,15 +97,9 @@ mod soak {
         let servers = Servers::boot_with(4, System::WithPrograms).await?;
         let shop = TestApp::command("shop", "busybox httpd -f -p %(port)d")?;
         shop.file("index.html", "open")?;
-        servers
-            .run(&format!("cp -r {} shop", shop.argument()?))
-            .await?;
+        servers.run(&format!("cp -r {} shop", shop.argument()?)).await?;
         let sql = async |statement: &str| {
-            servers
-                .run(&format!(
-                    "pm run shop -- sh -c 'psql \"$DATABASE_URL\" -qAtc \"{statement}\"'"
-                ))
-                .await
+            servers.run(&format!("pm run shop -- sh -c 'psql \"$DATABASE_URL\" -qAtc \"{statement}\"'")).await
         };
         let receivers = Receivers::start(&servers.network.observer().to_string()).await?;
 
@@ -138,10 +109,7 @@ mod soak {
         receivers.wait_for("/hook", "is down").await?;
         let hostname = format!("web.shop.default.{}", servers.hostname(1));
         servers.serves(1, (&hostname, "/"), "open").await?;
-        eventually("the standby has taken over", || async {
-            sql("UPDATE orders SET id = id").await.ok()
-        })
-        .await?;
+        eventually("the standby has taken over", || async { sql("UPDATE orders SET id = id").await.ok() }).await?;
         for command in commands(DEAD_SERVER) {
             run_with_approvals(&servers, &command).await?;
         }
@@ -149,12 +117,7 @@ mod soak {
         servers.serves(4, (&hostname, "/"), "open").await?;
         assert!(sql("SELECT * FROM orders").await?.contains("4711"));
         let status = || servers.run("pm cluster status");
-        if eventually("the cluster has no problem", || async {
-            status().await.ok()
-        })
-        .await
-        .is_err()
-        {
+        if eventually("the cluster has no problem", || async { status().await.ok() }).await.is_err() {
             // Its error lists the problems.
             status().await?;
         }

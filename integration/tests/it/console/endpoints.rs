@@ -13,19 +13,13 @@ const UNUSED: [(&str, &str); 7] = [
         "applications::DEPLOY backups::TEMPORARY backups::UPLOAD imports::ABANDON imports::BEGIN \
          imports::FINISH jobs::SET_FINDINGS packages::ASSEMBLE packages::UPLOAD recovery::RECOVER services::ADD services::IMPORT",
     ),
-    (
-        "The Configuration page makes this change through a document.",
-        "definitions::SET keep::CHANGE",
-    ),
+    ("The Configuration page makes this change through a document.", "definitions::SET keep::CHANGE"),
     (
         "Only nodes call it.",
         "instances::ROUTER_PROBES jobs::APPEND_LOG logs::HEART_SEARCH logs::ROUTER_SEARCH network::REPORT_TUNNEL \
          nodes::CLOCK nodes::JOIN nodes::REGISTER nodes::RENEW nodes::REPORT nodes::SHUTDOWN runs::HEART_RUN",
     ),
-    (
-        "Other programs call it.",
-        "git::RECEIVE registries::HOOK repositories::HOOK sessions::OPEN_CONSOLE",
-    ),
+    ("Other programs call it.", "git::RECEIVE registries::HOOK repositories::HOOK sessions::OPEN_CONSOLE"),
     (
         "It is part of work on the machines, which needs a terminal anyway.",
         "buckets::ADOPT cluster::CREATE_JOIN_TOKEN cluster::REMOVE_MEMBER cluster_backups::CREATE \
@@ -91,21 +85,13 @@ fn each_class_in_a_page_has_a_style() -> Result<()> {
     let style = fs::read_to_string(root.join("assets/console.css"))?;
     let classes_in = |text: &str, start: &str| -> BTreeSet<String> {
         let is_end = |one: char| !one.is_ascii_alphanumeric() && !"-_".contains(one);
-        let lines = text
-            .lines()
-            .flat_map(|line| line.trim().split(start).skip(1));
+        let lines = text.lines().flat_map(|line| line.trim().split(start).skip(1));
         let names = lines.filter_map(|rest| rest.split(is_end).next());
-        names
-            .filter(|name| name.starts_with(char::is_lowercase))
-            .map(str::to_owned)
-            .collect()
+        names.filter(|name| name.starts_with(char::is_lowercase)).map(str::to_owned).collect()
     };
 
     let pages = sources(&root.join("src"))?;
-    let used: BTreeSet<_> = pages
-        .iter()
-        .flat_map(|(_, text)| classes_in(text, " ."))
-        .collect();
+    let used: BTreeSet<_> = pages.iter().flat_map(|(_, text)| classes_in(text, " .")).collect();
 
     // Scripts find the reason for a refusal by this class.
     let known = &classes_in(&style, ".") | &["detail".to_owned()].into();

@@ -46,12 +46,7 @@ mod soak {
             "dnsKey": dns::KEY,
         });
 
-        run_script(
-            "administration",
-            &dev,
-            &[&base, &invitation, &servers.to_string()],
-        )
-        .await?;
+        run_script("administration", &dev, &[&base, &invitation, &servers.to_string()]).await?;
 
         receivers.wait_for("ops@example.com", "").await?;
         receivers.wait_for("/heartbeat", "").await?;
@@ -83,19 +78,11 @@ mod soak {
         }
         let (dev, base, invitation) = start().await?;
         let forge = Forge::start(&dev).await?;
-        fs::copy(
-            scripts_dir().join("app.py"),
-            forge.work_tree().join("serve.py"),
-        )?;
+        fs::copy(scripts_dir().join("app.py"), forge.work_tree().join("serve.py"))?;
         fs::remove_file(forge.work_tree().join("manifest.yml"))?;
         forge.push("main", "Name no program").await?;
 
-        run_script(
-            "sources",
-            &dev,
-            &[&base, &invitation, &registry.host, &forge.url],
-        )
-        .await?;
+        run_script("sources", &dev, &[&base, &invitation, &registry.host, &forge.url]).await?;
 
         dev.mark_passed();
         Ok(())

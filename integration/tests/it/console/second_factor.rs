@@ -2,9 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::NoQuery;
-use common::api::account::{
-    Authenticator, END_SESSION, SET_SECOND_FACTOR, SecondFactorRequest, VIEW,
-};
+use common::api::account::{Authenticator, END_SESSION, SET_SECOND_FACTOR, SecondFactorRequest, VIEW};
 use common::api::sessions::{LOG_IN, LogInProof, LogInRequest};
 use common::digest::Digest;
 use common::secret::Secret;
@@ -35,10 +33,7 @@ async fn join(dev: &DevProcess, name: &str) -> Result<Client> {
     let token = format!("session-{invitation}");
     let request = LogInRequest {
         hash: Digest::of(token.as_bytes()),
-        proof: LogInProof::Invitation {
-            invitation: secret(&invitation),
-            new_password: secret(PASSWORD),
-        },
+        proof: LogInProof::Invitation { invitation: secret(&invitation), new_password: secret(PASSWORD) },
     };
     let client = Client::new(&[dev.api()?.to_owned()], &token)?;
     client.change(&LOG_IN, (), &request, None).await?;

@@ -59,54 +59,23 @@ async fn deploy_shop(dev: &DevProcess) -> Result<ApplicationId> {
         pm_line(dev, line).await?;
     }
     let id = dev.application("shop").await?.id;
-    assert_eq!(
-        post(
-            dev,
-            id,
-            "access/password",
-            "user=guest&password=open+sesame+now"
-        )
-        .await?
-        .0,
-        StatusCode::SEE_OTHER
-    );
-    dev.pm(&[
-        "exec",
-        "shop",
-        "--",
-        "sh",
-        "-c",
-        "mkdir invoices; echo mine > invoices/1",
-    ])
-    .await?
-    .success()?;
+    assert_eq!(post(dev, id, "access/password", "user=guest&password=open+sesame+now").await?.0, StatusCode::SEE_OTHER);
+    dev.pm(&["exec", "shop", "--", "sh", "-c", "mkdir invoices; echo mine > invoices/1"]).await?.success()?;
     eventually("its node has found the file", async || {
-        pm_line(dev, "status shop")
-            .await
-            .ok()?
-            .stdout
-            .contains("invoices")
-            .then_some(())
+        pm_line(dev, "status shop").await.ok()?.stdout.contains("invoices").then_some(())
     })
     .await?;
     Ok(id)
 }
 
-async fn post(
-    dev: &DevProcess,
-    id: ApplicationId,
-    form: &str,
-    fields: &str,
-) -> Result<(StatusCode, String)> {
+async fn post(dev: &DevProcess, id: ApplicationId, form: &str, fields: &str) -> Result<(StatusCode, String)> {
     send_body(dev, &format!("/apps/{id}/{form}"), fields.into()).await
 }
 
 /// The ID of the comparison that a page asks about.
 fn comparison_in(page: &str) -> Result<String> {
     let plain = page.replace('\\', "");
-    let (_, rest) = plain
-        .split_once(r#"name="confirms" value=""#)
-        .context(page.to_owned())?;
+    let (_, rest) = plain.split_once(r#"name="confirms" value=""#).context(page.to_owned())?;
     Ok(rest.split('"').next().unwrap_or_default().to_owned())
 }
 
@@ -130,11 +99,7 @@ async fn change_with_a_warning_has_no_effect_until_it_is_confirmed() -> Result<(
         .stdout;
     let upload = async |more: &str| {
         let fields = format!("update=yes&application=shop&workspace=default&{more}\n");
-        anyhow::Ok(
-            send_body(&dev, "/new/archive", [fields.as_bytes(), &archive].concat())
-                .await?
-                .1,
-        )
+        anyhow::Ok(send_body(&dev, "/new/archive", [fields.as_bytes(), &archive].concat()).await?.1)
     };
 
     let mut faults = Vec::new();
@@ -147,20 +112,11 @@ async fn change_with_a_warning_has_no_effect_until_it_is_confirmed() -> Result<(
         faults.extend((!page.contains("data-review")).then(|| format!("{form}: {page}")));
     }
     let asked = upload("").await?;
-    let (_, stale) = post(
-        &dev,
-        id,
-        "rollback",
-        &format!("confirms={}", comparison_in(&asked)?),
-    )
-    .await?;
+    let (_, stale) = post(&dev, id, "rollback", &format!("confirms={}", comparison_in(&asked)?)).await?;
 
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     ensure!(asked.contains("invoices"), "{asked}");
-    ensure!(
-        stale.contains("has changed since") && stale.contains("gets back a value"),
-        "{stale}"
-    );
+    ensure!(stale.contains("has changed since") && stale.contains("gets back a value"), "{stale}");
     assert_eq!(history().await?, before);
     let deployed = upload(&format!("confirms={}", comparison_in(&asked)?)).await?;
     ensure!(deployed.contains("/jobs/"), "{deployed}");
@@ -187,12 +143,7 @@ async fn secret_stays_unless_it_is_replaced() -> Result<()> {
     );
     post(&dev, id, "variables", "value:/API_KEY=new").await?;
     eventually("it has the new value", async || {
-        (post(&dev, id, "variables/reveal?name=API_KEY", "")
-            .await
-            .ok()?
-            .1
-            == "new")
-            .then_some(())
+        (post(&dev, id, "variables/reveal?name=API_KEY", "").await.ok()?.1 == "new").then_some(())
     })
     .await?;
     ensure!(!pm_line(&dev, "env list shop").await?.stdout.contains("new"));

@@ -29,11 +29,7 @@ async fn repeated_failures_are_shown(dev: &DevProcess) -> Result<()> {
     ensure!(metrics.contains("crons_failing 1\n"), "{metrics}");
     let failed = "cron_runs_total{outcome=\"failed\"}";
     ensure!(metrics.contains(failed), "{metrics}");
-    ensure!(
-        list(dev).await?.iter().any(|cron| cron.failures == 3),
-        "{:?}",
-        list(dev).await
-    );
+    ensure!(list(dev).await?.iter().any(|cron| cron.failures == 3), "{:?}", list(dev).await);
     let table = dev.pm(&["cron", "list", APP]).await?.success()?.stdout;
     ensure!(table.contains("3 failures in a row"), "{table}");
     Ok(())
@@ -51,9 +47,7 @@ async fn unknown_names_are_refused(dev: &DevProcess) -> Result<()> {
     let mut idle = Receiver::new("idle")?;
     idle.cron("clean", MANUAL, "/ok", &json!({}))?;
     let directory = idle.application().argument()?;
-    dev.pm(&["deploy", directory, "--no-promote"])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", directory, "--no-promote"]).await?.success()?;
     let output = dev.pm(&["cron", "run", "idle", "clean"]).await?.failure()?;
     ensure!(output.stderr.contains("next:"), "{}", output.stderr);
     let output = dev.pm(&["cron", "list", "idle"]).await?.success()?.stdout;

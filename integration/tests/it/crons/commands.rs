@@ -15,22 +15,18 @@ async fn cron_command_runs_in_its_own_instance_and_reports_its_outcome() -> Resu
     let dev = DevProcess::start().await?;
     let mut app = TestApp::command(APP, "sleep infinity")?;
     let record = dev.shared().join("record");
-    let waits = format!(
-        "sh -c 'trap \"echo ended >> {0}; exit\" TERM; echo begun >> {0}; sleep 600 & wait'",
-        record.display()
-    );
+    let waits =
+        format!("sh -c 'trap \"echo ended >> {0}; exit\" TERM; echo begun >> {0}; sleep 600 & wait'", record.display());
     let echo = "sh -c 'echo run $PM_CRON_RUN, attempt $PM_CRON_ATTEMPT, level $LEVEL'";
-    app.set("/instances/0/standalone", json!(true))?
-        .set("/instances/0/env", json!({ "LEVEL": "high" }))?
-        .set(
-            "/instances/0/crons",
-            json!([
-                { "name": "says", "runspec": MANUAL, "command": echo },
-                { "runspec": MANUAL, "command": "sh -c 'echo half; exit 3'", "retries": 1 },
-                { "name": "waits", "runspec": MANUAL, "command": waits, "timeout": "1s" },
-                { "name": "missing", "runspec": MANUAL, "command": "no-such-program" },
-            ]),
-        )?;
+    app.set("/instances/0/standalone", json!(true))?.set("/instances/0/env", json!({ "LEVEL": "high" }))?.set(
+        "/instances/0/crons",
+        json!([
+            { "name": "says", "runspec": MANUAL, "command": echo },
+            { "runspec": MANUAL, "command": "sh -c 'echo half; exit 3'", "retries": 1 },
+            { "name": "waits", "runspec": MANUAL, "command": waits, "timeout": "1s" },
+            { "name": "missing", "runspec": MANUAL, "command": "no-such-program" },
+        ]),
+    )?;
     deploy(&dev, &app).await?;
 
     let output = cron_run(&dev, "says").await?.success()?.stdout;
@@ -57,11 +53,7 @@ async fn cron_command_runs_in_its_own_instance_and_reports_its_outcome() -> Resu
     .await?;
 
     let crons = list(&dev).await?;
-    ensure!(
-        crons
-            .iter()
-            .any(|cron| cron.command.as_deref() == Some(echo))
-    );
+    ensure!(crons.iter().any(|cron| cron.command.as_deref() == Some(echo)));
     let table = dev.pm(&["cron", "list", APP]).await?.success()?.stdout;
     ensure!(table.contains("no-such-program"), "{table}");
     dev.mark_passed();

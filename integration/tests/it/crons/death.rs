@@ -35,16 +35,13 @@ async fn kill_near_a_scheduled_minute_neither_repeats_nor_loses_cron_runs() -> R
 async fn killed_with_requests_in_flight(dev: &mut DevProcess, slot: Slot) -> Result<()> {
     let at = slot.runspec();
     let mut receiver = Receiver::new(APP)?;
-    receiver
-        .cron("quick", &at, "/ok?quick", &json!({}))?
-        .cron("once", &at, "/hold?once", &json!({}))?
-        .cron(
-            "again",
-            &at,
-            "/hold?again",
-            // Otherwise it would wait until the lost request can no longer be answered.
-            &json!({ "retries": 1, "overlap": "allow" }),
-        )?;
+    receiver.cron("quick", &at, "/ok?quick", &json!({}))?.cron("once", &at, "/hold?once", &json!({}))?.cron(
+        "again",
+        &at,
+        "/hold?again",
+        // Otherwise it would wait until the lost request can no longer be answered.
+        &json!({ "retries": 1, "overlap": "allow" }),
+    )?;
     deploy(dev, receiver.application()).await?;
     receiver.hold()?;
     slot.wait_before(Duration::ZERO).await?;

@@ -55,22 +55,10 @@ fn crons() -> Vec<(&'static str, Value)> {
         for (field, cron) in [
             ("name", json!({ "name": text, "uri": "/ok" })),
             ("uri", json!({ "name": plain("uri"), "uri": as_uri(text) })),
-            (
-                "username",
-                json!({ "name": plain("username"), "uri": "/ok", "username": text, "password": "p" }),
-            ),
-            (
-                "password",
-                json!({ "name": plain("password"), "uri": "/ok", "username": "u", "password": text }),
-            ),
-            (
-                "timezone",
-                json!({ "name": plain("timezone"), "uri": "/ok", "timezone": text }),
-            ),
-            (
-                "runspec",
-                json!({ "name": plain("runspec"), "uri": "/ok", "runspec": text }),
-            ),
+            ("username", json!({ "name": plain("username"), "uri": "/ok", "username": text, "password": "p" })),
+            ("password", json!({ "name": plain("password"), "uri": "/ok", "username": "u", "password": text })),
+            ("timezone", json!({ "name": plain("timezone"), "uri": "/ok", "timezone": text })),
+            ("runspec", json!({ "name": plain("runspec"), "uri": "/ok", "runspec": text })),
         ] {
             crons.push((field, cron));
         }
@@ -91,21 +79,14 @@ async fn refused(dev: &DevProcess, crons: &[(&'static str, Value)]) -> Result<BT
         add(&mut receiver, cron)?;
     }
     let directory = receiver.application().argument()?;
-    let output = dev
-        .pm(&["validate", directory, "--format", "json"])
-        .await?
-        .failure()?;
+    let output = dev.pm(&["validate", directory, "--format", "json"]).await?.failure()?;
     let output: Value = serde_json::from_str(&output.stderr).context("reading the faults")?;
     let faults = output["error"]["faults"].as_array().context("faults")?;
     let mut refused = BTreeSet::new();
     for fault in faults {
         let path = fault["path"].as_str().context("a fault has a path")?;
         let (index, field) = parse_path(path).with_context(|| format!("{fault}"))?;
-        ensure!(
-            field == crons[index].0,
-            "{fault} is about {}",
-            crons[index].1
-        );
+        ensure!(field == crons[index].0, "{fault} is about {}", crons[index].1);
         ensure!(fault["line"].as_u64() > Some(1), "{fault}");
         refused.insert(index);
     }
@@ -115,12 +96,7 @@ async fn refused(dev: &DevProcess, crons: &[(&'static str, Value)]) -> Result<BT
 fn add(receiver: &mut Receiver, cron: &Value) -> Result<()> {
     let text = |key: &str| cron[key].as_str();
     receiver
-        .cron(
-            text("name").context("a name")?,
-            text("runspec").unwrap_or(MANUAL),
-            text("uri").context("a uri")?,
-            cron,
-        )
+        .cron(text("name").context("a name")?, text("runspec").unwrap_or(MANUAL), text("uri").context("a uri")?, cron)
         .map(|_| ())
 }
 
@@ -134,11 +110,7 @@ async fn special_characters_in_cron_fields_arrive_unchanged_or_are_rejected() ->
         let refused = refused(&dev, &all).await?;
         ensure!(refused.len() < all.len() || ["timezone", "runspec"].contains(&field));
         let remaining = all.into_iter().enumerate();
-        accepted.extend(
-            remaining
-                .filter(|(index, _)| !refused.contains(index))
-                .map(|(_, cron)| cron),
-        );
+        accepted.extend(remaining.filter(|(index, _)| !refused.contains(index)).map(|(_, cron)| cron));
     }
     println!("{} of {} texts were taken", accepted.len(), crons().len());
     ensure!(accepted.iter().all(|(field, _)| *field != "timezone"));
@@ -186,10 +158,7 @@ async fn trigger(dev: &DevProcess, cron: &Value) -> Result<CronRunView> {
     let application = dev.application(APP).await?.id;
     let name = cron["name"].as_str().context("a name")?;
     // A key is a header: the name itself cannot be one.
-    let key = format!(
-        "hostile-{}",
-        common::digest::Digest::of(cron.to_string().as_bytes())
-    );
+    let key = format!("hostile-{}", common::digest::Digest::of(cron.to_string().as_bytes()));
     let run = client.start_cron_run(application, name, &key).await?.id;
     eventually("the run has ended", || async {
         let run = client.cron_run(run).await.ok()?;

@@ -7,9 +7,7 @@ use common::api::{CronRunState, CronTrigger};
 use integration::{CREDENTIALS, DevProcess, Receiver, Slot};
 use serde_json::json;
 
-use super::{
-    APP, PREPARATION, check_matches, finished_run, history, list, start_before, wait_for_calls,
-};
+use super::{APP, PREPARATION, check_matches, finished_run, history, list, start_before, wait_for_calls};
 use crate::support::deploy;
 
 /// How long after the minute nothing more is expected: longer than a pass of the leader's loop.
@@ -30,18 +28,8 @@ fn cron_app(slot: Slot) -> Result<Receiver> {
         )?
         .cron("asleep", &at, "/ok?asleep", &json!({}))?
         .cron("forbids", &at, "/hold?forbids", &json!({}))?
-        .cron(
-            "replaces",
-            &at,
-            "/hold?replaces",
-            &json!({ "overlap": "replace" }),
-        )?
-        .cron(
-            "allows",
-            &at,
-            "/hold?allows",
-            &json!({ "overlap": "allow" }),
-        )?;
+        .cron("replaces", &at, "/hold?replaces", &json!({ "overlap": "replace" }))?
+        .cron("allows", &at, "/hold?allows", &json!({ "overlap": "allow" }))?;
     Ok(receiver)
 }
 
@@ -51,14 +39,7 @@ async fn crons_due_in_the_same_minute_all_run_as_configured() -> Result<()> {
     let dev = start_before(slot).await?;
     let receiver = cron_app(slot)?;
     deploy(&dev, receiver.application()).await?;
-    ensure!(
-        list(&dev)
-            .await?
-            .iter()
-            .all(|cron| cron.next == Some(slot.time())),
-        "{:?}",
-        list(&dev).await
-    );
+    ensure!(list(&dev).await?.iter().all(|cron| cron.next == Some(slot.time())), "{:?}", list(&dev).await);
 
     // Three requests are under way when a new version takes over.
     receiver.hold()?;
@@ -69,13 +50,8 @@ async fn crons_due_in_the_same_minute_all_run_as_configured() -> Result<()> {
     }
     let refused = ["cron", "run", APP, "forbids", "--detach"];
     let output = dev.pm(&refused).await?.failure()?.stderr;
-    ensure!(
-        output.contains("pm cron history chores forbids"),
-        "{output}"
-    );
-    dev.pm(&["cron", "suspend", APP, "asleep"])
-        .await?
-        .success()?;
+    ensure!(output.contains("pm cron history chores forbids"), "{output}");
+    dev.pm(&["cron", "suspend", APP, "asleep"]).await?.success()?;
     deploy(&dev, receiver.application()).await?;
 
     slot.wait_before(Duration::ZERO).await?;
@@ -88,14 +64,10 @@ async fn crons_due_in_the_same_minute_all_run_as_configured() -> Result<()> {
 
     due_crons_are_called_once(&dev, &receiver, slot).await?;
     overlap_policies_are_applied(&dev, &receiver, slot).await?;
-    dev.pm(&["cron", "resume", APP, "asleep"])
-        .await?
-        .success()?;
+    dev.pm(&["cron", "resume", APP, "asleep"]).await?.success()?;
     let asleep = list(&dev).await?;
     let asleep = asleep.iter().find(|cron| cron.name == "asleep");
-    let next = asleep
-        .and_then(|cron| cron.next)
-        .context("it is due again")?;
+    let next = asleep.and_then(|cron| cron.next).context("it is due again")?;
     ensure!(next > slot.time(), "{asleep:?}");
     ensure!(receiver.calls_of("/ok?asleep")?.is_empty());
     secrets_are_never_shown(&dev).await?;
@@ -120,78 +92,41 @@ async fn secrets_are_never_shown(dev: &DevProcess) -> Result<()> {
     Ok(())
 }
 
-async fn due_crons_are_called_once(
-    dev: &DevProcess,
-    receiver: &Receiver,
-    slot: Slot,
-) -> Result<()> {
+async fn due_crons_are_called_once(dev: &DevProcess, receiver: &Receiver, slot: Slot) -> Result<()> {
     let (username, password) = CREDENTIALS;
     for (cron, uri, method, credentials) in [
         ("tick", "/ok?tick", "GET", None),
-        (
-            "guarded",
-            "/auth?a=1&b=%20z",
-            "POST",
-            Some(format!("{username}:{password}")),
-        ),
+        ("guarded", "/auth?a=1&b=%20z", "POST", Some(format!("{username}:{password}"))),
     ] {
         let run = finished_run(dev, cron).await?;
         ensure!(run.state == CronRunState::Succeeded, "{run:?}");
         ensure!(run.trigger == CronTrigger::Schedule, "{run:?}");
         ensure!(run.scheduled == slot.time(), "{run:?}");
         let calls = receiver.calls_of(uri)?;
-        ensure!(
-            calls.len() == 1 && history(dev, cron).await?.len() == 1,
-            "{calls:?}"
-        );
+        ensure!(calls.len() == 1 && history(dev, cron).await?.len() == 1, "{calls:?}");
         check_matches(&run, &calls)?;
         let call = &calls[0];
-        ensure!(
-            call.started >= slot.real_ms(),
-            "it came too early: {call:?}"
-        );
+        ensure!(call.started >= slot.real_ms(), "it came too early: {call:?}");
         ensure!(call.version == 2, "the version before was called: {call:?}");
-        ensure!(
-            call.method == method && call.credentials == credentials,
-            "{call:?}"
-        );
+        ensure!(call.method == method && call.credentials == credentials, "{call:?}");
         ensure!(call.agent == "paasmaker-cron/1", "{call:?}");
         ensure!(call.host.starts_with("web.chores.default."), "{call:?}");
-        println!(
-            "{cron} began {} ms after its slot",
-            call.started - slot.real_ms()
-        );
+        println!("{cron} began {} ms after its slot", call.started - slot.real_ms());
     }
     Ok(())
 }
 
-async fn overlap_policies_are_applied(
-    dev: &DevProcess,
-    receiver: &Receiver,
-    slot: Slot,
-) -> Result<()> {
+async fn overlap_policies_are_applied(dev: &DevProcess, receiver: &Receiver, slot: Slot) -> Result<()> {
     let calls = receiver.calls()?;
     for (cron, before, due, requests) in [
         ("forbids", CronRunState::Succeeded, CronRunState::Skipped, 1),
-        (
-            "replaces",
-            CronRunState::Replaced,
-            CronRunState::Succeeded,
-            2,
-        ),
-        (
-            "allows",
-            CronRunState::Succeeded,
-            CronRunState::Succeeded,
-            2,
-        ),
+        ("replaces", CronRunState::Replaced, CronRunState::Succeeded, 2),
+        ("allows", CronRunState::Succeeded, CronRunState::Succeeded, 2),
     ] {
         finished_run(dev, cron).await?;
         let manual_run = integration::eventually("the run before has ended", || async {
             let runs = history(dev, cron).await.ok()?;
-            let run = runs
-                .into_iter()
-                .find(|run| run.trigger == CronTrigger::Manual)?;
+            let run = runs.into_iter().find(|run| run.trigger == CronTrigger::Manual)?;
             run.state.is_final().then_some(run)
         })
         .await?;

@@ -17,28 +17,16 @@ async fn statement_ends(plugin: &str, statement: &str, running: &str) -> Result<
     let command = format!("echo '{statement}' | /run/paasmaker/pm service client shell");
     shop.set("/application/release", json!({ "commands": [command] }))?;
     let is_running = async || {
-        let output =
-            PmOutput::with_input(&dev.config_home(), &["service", "shell", "shop"], running).await;
+        let output = PmOutput::with_input(&dev.config_home(), &["service", "shell", "shop"], running).await;
         Some(output.ok()?.success().ok()?.stdout.contains("busy"))
     };
-    let started: Value = pm_line(
-        &dev,
-        &format!("deploy --detach --format json {}", shop.argument()?),
-    )
-    .await?
-    .json()?;
-    eventually("the statement runs", || async {
-        is_running().await?.then_some(())
-    })
-    .await?;
+    let started: Value = pm_line(&dev, &format!("deploy --detach --format json {}", shop.argument()?)).await?.json()?;
+    eventually("the statement runs", || async { is_running().await?.then_some(()) }).await?;
 
     let job = started["job"].as_u64().context("it names the job")?;
     pm_line(&dev, &format!("job abort {job}")).await?;
 
-    eventually("the statement has ended", || async {
-        (!is_running().await?).then_some(())
-    })
-    .await?;
+    eventually("the statement has ended", || async { (!is_running().await?).then_some(()) }).await?;
     dev.mark_passed();
     Ok(())
 }

@@ -110,20 +110,13 @@ async fn check_rows(engine: &str, rows: &[&str]) -> Result<()> {
 async fn mirror_mongodb(site: &Site<'_>) -> Result<Registry> {
     require(&[need::NFTABLES, need::PYMONGO]);
     let registry = Registry::serve(&need::MONGODB_IMAGE.path()).await?;
-    site.run(&format!(
-        "pm registry add docker.io --mirror {}",
-        registry.host
-    ))
-    .await?;
+    site.run(&format!("pm registry add docker.io --mirror {}", registry.host)).await?;
     Ok(registry)
 }
 
 #[tokio::test]
 async fn offered_postgres_names_what_it_cannot_read_and_restores_the_rest() -> Result<()> {
-    let (server, dev) = (
-        super::servers::postgres().await?,
-        DevProcess::start_isolated().await?,
-    );
+    let (server, dev) = (super::servers::postgres().await?, DevProcess::start_isolated().await?);
     server.offer(&dev, super::POSTGRES, "admin").await?;
 
     run(&Site::Dev(&dev), "postgres", "offered_server").await?;
@@ -162,12 +155,7 @@ async fn everything_comes_back_on_a_new_server_twice() -> Result<()> {
     .await?;
 
     for (lost, new) in [(1, "two"), (2, "three")] {
-        run(
-            &site,
-            "files",
-            &format!("late_secret_reaches_the_bucket key-for-{new}"),
-        )
-        .await?;
+        run(&site, "files", &format!("late_secret_reaches_the_bucket key-for-{new}")).await?;
         servers.network.cut_power(&[lost])?;
         run(&site, "files", &format!("new_server {new} key-for-{new}")).await?;
         for engine in ENGINES {

@@ -31,10 +31,7 @@ const POSTGRESQL: ServiceKind = ServiceKind {
     read: "SELECT word FROM words;",
     contents: "1 table, 1 row",
 };
-const MARIADB: ServiceKind = ServiceKind {
-    plugin: MYSQL,
-    ..POSTGRESQL
-};
+const MARIADB: ServiceKind = ServiceKind { plugin: MYSQL, ..POSTGRESQL };
 const DIRECTORY: ServiceKind = ServiceKind {
     plugin: "paasmaker.service.filesystem",
     create: "mkdir notes; echo '<first>' > notes/word",
@@ -45,20 +42,14 @@ const DIRECTORY: ServiceKind = ServiceKind {
 
 /// Runs `pm`, which must succeed, and returns all its output.
 async fn pm(dev: &DevProcess, words: &str) -> Result<String> {
-    let output = dev
-        .pm(&words.split(' ').collect::<Vec<_>>())
-        .await?
-        .success()?;
+    let output = dev.pm(&words.split(' ').collect::<Vec<_>>()).await?.success()?;
     Ok(output.stdout + &output.stderr)
 }
 
 /// Types something into `pm service shell TARGET`.
 async fn shell(dev: &DevProcess, target: &str, input: &str) -> Result<String> {
     fs::write(dev.directory().join("typed"), format!("{input}\n"))?;
-    let words: Vec<&str> = ["service", "shell"]
-        .into_iter()
-        .chain(target.split(' '))
-        .collect();
+    let words: Vec<&str> = ["service", "shell"].into_iter().chain(target.split(' ')).collect();
     piped(dev, &words, Some("typed"), "answer").await?;
     Ok(fs::read_to_string(dev.directory().join("answer"))?)
 }
@@ -67,24 +58,18 @@ impl ServiceKind {
     async fn read_value(&self, dev: &DevProcess, target: &str) -> Result<String> {
         let answer = shell(dev, target, self.read).await?;
         let value = answer.split(['<', '>']).nth(1);
-        Ok(value
-            .with_context(|| format!("no word in: {answer}"))?
-            .to_owned())
+        Ok(value.with_context(|| format!("no word in: {answer}"))?.to_owned())
     }
 
     async fn set(&self, dev: &DevProcess, target: &str, value: &str) -> Result<()> {
-        shell(dev, target, &self.write.replace("WORD", value))
-            .await
-            .map(|_| ())
+        shell(dev, target, &self.write.replace("WORD", value)).await.map(|_| ())
     }
 }
 
 /// Waits until a backup of an application has been tested, and returns the result.
 pub(crate) async fn wait_tested(dev: &DevProcess, application: &str, backup: u64) -> Result<Value> {
     eventually("the backup is tested", || async {
-        let output = pm(dev, &format!("service show {application} db --format json"))
-            .await
-            .ok()?;
+        let output = pm(dev, &format!("service show {application} db --format json")).await.ok()?;
         let test = serde_json::from_str::<Value>(&output).ok()?["tests"][0].clone();
         (test["backup"] == backup).then_some(test)
     })
@@ -95,15 +80,8 @@ pub(crate) async fn wait_tested(dev: &DevProcess, application: &str, backup: u64
 async fn try_to_abandon_copy(dev: &DevProcess) -> Result<()> {
     let shop = dev.application("shop").await?;
     let service = &shop.services[0];
-    let copy = service
-        .backups
-        .iter()
-        .find_map(|backup| backup.copy.as_ref());
-    let import = (
-        shop.id,
-        service.name.clone(),
-        copy.context("it has a copy")?.order,
-    );
+    let copy = service.backups.iter().find_map(|backup| backup.copy.as_ref());
+    let import = (shop.id, service.name.clone(), copy.context("it has a copy")?.order);
     let abandoned = dev.client()?.change(&ABANDON, import, &(), None).await;
     assert!(abandoned.is_err());
     Ok(())
@@ -114,15 +92,9 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
     deploy(dev, &shop).await?;
     shell(dev, "shop db", kind.create).await?;
     pm(dev, "service backup shop").await?;
-    assert_eq!(
-        wait_tested(dev, "shop", 1).await?["contents"],
-        kind.contents
-    );
+    assert_eq!(wait_tested(dev, "shop", 1).await?["contents"], kind.contents);
     let output = pm(dev, "service show shop").await?;
-    assert!(
-        output.contains("every 24h, the last 7 are kept"),
-        "{output}"
-    );
+    assert!(output.contains("every 24h, the last 7 are kept"), "{output}");
     assert!(output.contains("test restore succeeded"), "{output}");
 
     // A copy can be inspected and repaired before it becomes live.
@@ -137,40 +109,18 @@ async fn data_survives_mistakes(dev: &DevProcess, kind: &ServiceKind) -> Result<
 
     // A clone goes to another workspace, and a downloaded backup comes back from its file.
     pm(dev, "workspace create test").await?;
-    pm(
-        dev,
-        &format!("deploy {} --workspace test", shop.argument()?),
-    )
-    .await?;
+    pm(dev, &format!("deploy {} --workspace test", shop.argument()?)).await?;
     pm(dev, "service clone shop test/shop --yes").await?;
-    assert_eq!(
-        kind.read_value(dev, "shop db --workspace test").await?,
-        "repaired"
-    );
-    piped(
-        dev,
-        &["service", "backup", "shop", "--download", "1"],
-        None,
-        "1.gz",
-    )
-    .await?;
+    assert_eq!(kind.read_value(dev, "shop db --workspace test").await?, "repaired");
+    piped(dev, &["service", "backup", "shop", "--download", "1"], None, "1.gz").await?;
     let file = dev.directory().join("1.gz");
-    let restore = format!(
-        "service restore shop --workspace test --yes --file {}",
-        file.display()
-    );
+    let restore = format!("service restore shop --workspace test --yes --file {}", file.display());
     pm(dev, &restore).await?;
-    assert_eq!(
-        kind.read_value(dev, "shop db --workspace test").await?,
-        "first"
-    );
+    assert_eq!(kind.read_value(dev, "shop db --workspace test").await?, "first");
 
     // A deletion is undone by deploying and restoring.
     let deleted = pm(dev, "delete shop --yes").await?;
-    assert!(
-        deleted.contains("`pm app undelete shop` brings it back"),
-        "{deleted}"
-    );
+    assert!(deleted.contains("`pm app undelete shop` brings it back"), "{deleted}");
     deploy(dev, &shop).await?;
     pm(dev, "service restore shop db --yes").await?;
     assert_eq!(kind.read_value(dev, "shop db").await?, "repaired");
@@ -202,27 +152,11 @@ async fn backups_protect_postgres_from_user_mistakes() -> Result<()> {
     server.offer(&dev, POSTGRES, "admin").await?;
     data_survives_mistakes(&dev, &POSTGRESQL).await?;
 
-    fs::write(
-        dev.directory().join("drop.sql"),
-        "DROP TABLE notes CASCADE;\n",
-    )?;
-    piped(
-        &dev,
-        &["service", "import", "shop"],
-        Some("drop.sql"),
-        "said",
-    )
-    .await?;
+    fs::write(dev.directory().join("drop.sql"), "DROP TABLE notes CASCADE;\n")?;
+    piped(&dev, &["service", "import", "shop"], Some("drop.sql"), "said").await?;
     let output: Value = serde_json::from_str(&pm(&dev, "service show shop --format json").await?)?;
     assert_eq!(output["backups"][0]["occasion"], "import");
-    pm(
-        &dev,
-        &format!(
-            "service restore shop --yes --backup {}",
-            output["backups"][0]["number"]
-        ),
-    )
-    .await?;
+    pm(&dev, &format!("service restore shop --yes --backup {}", output["backups"][0]["number"])).await?;
     assert_eq!(POSTGRESQL.read_value(&dev, "shop db").await?, "repaired");
     dev.mark_passed();
     Ok(())
@@ -244,10 +178,7 @@ async fn backup_that_cannot_be_restored_is_reported() -> Result<()> {
     let failure = wait_tested(&dev, "shop", 1).await?["failure"].to_string();
     assert!(failure.contains("notes_a_check"), "{failure}");
     let status = pm(&dev, "status shop").await?;
-    assert!(
-        status.contains("could not be restored in a test"),
-        "{status}"
-    );
+    assert!(status.contains("could not be restored in a test"), "{status}");
     dev.mark_passed();
     Ok(())
 }

@@ -38,33 +38,19 @@ pub(crate) async fn serve_at(root: &Path, address: Ipv4Addr) -> Result<SocketAdd
         while let Ok((visitor, _)) = listener.accept().await {
             let service = service.clone();
             // A bucket that is called `versioned` responds like one that keeps versions, and `like-r2` only to writes.
-            let service = hyper::service::service_fn(
-                move |request: hyper::Request<hyper::body::Incoming>| {
-                    let path = request.uri().path();
-                    let is_r2_write =
-                        path.starts_with("/like-r2/") && request.method() == hyper::Method::PUT;
-                    let version = if path.starts_with("/versioned/") || is_r2_write {
-                        "4"
-                    } else {
-                        "null"
-                    };
-                    hyper::service::Service::call(&service, request).map_ok(move |mut response| {
-                        response.headers_mut().insert(
-                            "x-amz-version-id",
-                            hyper::header::HeaderValue::from_static(version),
-                        );
-                        response
-                    })
-                },
-            );
+            let service = hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
+                let path = request.uri().path();
+                let is_r2_write = path.starts_with("/like-r2/") && request.method() == hyper::Method::PUT;
+                let version = if path.starts_with("/versioned/") || is_r2_write { "4" } else { "null" };
+                hyper::service::Service::call(&service, request).map_ok(move |mut response| {
+                    response.headers_mut().insert("x-amz-version-id", hyper::header::HeaderValue::from_static(version));
+                    response
+                })
+            });
             tokio::spawn(async move {
                 let server = Builder::new(TokioExecutor::new());
                 // Whoever breaks off has what he wanted.
-                drop(
-                    server
-                        .serve_connection(TokioIo::new(visitor), service)
-                        .await,
-                );
+                drop(server.serve_connection(TokioIo::new(visitor), service).await);
             });
         }
     });
@@ -130,30 +116,16 @@ mod gate {
         fs::create_dir_all(root.join("backups"))?;
         let port = serve(&root).await?.port();
         let address = ["s3://backups/cluster", &format!("http://127.0.0.1:{port}")];
-        let typo = store(&dev, [address[0], &format!("localhost:{port}")], SECRET)
-            .await?
-            .failure()?
-            .stderr;
+        let typo = store(&dev, [address[0], &format!("localhost:{port}")], SECRET).await?.failure()?.stderr;
         assert!(typo.contains("is not a URL such as"), "{typo}");
         let refused = store(&dev, address, "wrong").await?.failure()?.stderr;
         assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
         fs::create_dir(root.join("versioned"))?;
         // X16
         fs::create_dir(root.join("like-r2"))?;
-        for (url, keeps_versions) in [
-            ("s3://versioned", true),
-            ("s3://like-r2", false),
-            (address[0], false),
-        ] {
-            let output = store(&dev, [url, address[1]], SECRET)
-                .await?
-                .success()?
-                .stdout;
-            assert_eq!(
-                output.contains("lifecycle rule"),
-                keeps_versions,
-                "{output}"
-            );
+        for (url, keeps_versions) in [("s3://versioned", true), ("s3://like-r2", false), (address[0], false)] {
+            let output = store(&dev, [url, address[1]], SECRET).await?.success()?.stdout;
+            assert_eq!(output.contains("lifecycle rule"), keeps_versions, "{output}");
         }
         let shop = counter_app()?;
         deploy(&dev, &shop).await?;
@@ -175,15 +147,8 @@ mod gate {
         let give_up = ["service", "backup", "shop", "--delete", "1"];
         dev.pm(&give_up).await?.success()?;
         dev.pm(&backup).await?.success()?;
-        eventually("the first backup is deleted", || async {
-            (!first.exists()).then_some(())
-        })
-        .await?;
-        assert_eq!(
-            files(&backup_dir)?.len(),
-            2,
-            "the second one and the lost one"
-        );
+        eventually("the first backup is deleted", || async { (!first.exists()).then_some(()) }).await?;
+        assert_eq!(files(&backup_dir)?.len(), 2, "the second one and the lost one");
 
         let adopt = [&backup[..], &["--adopt", &object]].concat();
         let adopted: Value = dev.pm(&adopt).await?.success()?.json()?;

@@ -100,13 +100,9 @@ impl Databases {
         let half = &exported[..exported.len() / 2];
         let refused = self.client(&["import", next[0], next[1]], half).await;
         let reason = refused.err().context("half of a dump is imported")?;
-        ensure!(
-            reason.to_string().contains("the dump is incomplete"),
-            "{reason}"
-        );
+        ensure!(reason.to_string().contains("the dump is incomplete"), "{reason}");
 
-        self.client(&["restore", next[0], next[1]], &exported)
-            .await?;
+        self.client(&["restore", next[0], next[1]], &exported).await?;
         ensure!(self.export(&next).await? == dump, "an export lacks data");
         Ok(())
     }
@@ -134,23 +130,11 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
     let psql = async |user: &str, database: &str, script: &str| {
         let mut psql = Command::new("psql");
         let port = server.port.to_string();
-        psql.args([
-            "-qAt",
-            "-v",
-            "ON_ERROR_STOP=1",
-            "-h",
-            "127.0.0.1",
-            "-p",
-            &port,
-        ]);
-        psql.args(["-U", user, "-d", database])
-            .env("PGPASSWORD", PASSWORD);
+        psql.args(["-qAt", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", &port]);
+        psql.args(["-U", user, "-d", database]).env("PGPASSWORD", PASSWORD);
         output(psql, script.as_bytes()).await
     };
-    eventually("it lets somebody in", || async {
-        psql("admin", "postgres", "").await.ok()
-    })
-    .await?;
+    eventually("it lets somebody in", || async { psql("admin", "postgres", "").await.ok() }).await?;
     let password = PASSWORD.replace('\'', "''");
     let account = format!(
         "CREATE ROLE app LOGIN PASSWORD '{password}'; ALTER ROLE app SET search_path = app, public;\n\
@@ -174,24 +158,13 @@ async fn whatever_postgres_exports_can_be_imported_again() -> Result<()> {
         let plain = output(dump, b"").await?;
         let before = databases.export(&[]).await?;
         databases.client(&["import"], &plain).await?;
-        ensure!(
-            databases.export(&[]).await? == before,
-            "{option} changes data"
-        );
+        ensure!(databases.export(&[]).await? == before, "{option} changes data");
     }
     // What stays would lose what it uses.
     psql("app", "shop", "CREATE TABLE public.later (mood mood)").await?;
-    let refused = databases
-        .client(&["import"], b"CREATE TYPE app.mood AS ENUM ();\n")
-        .await;
-    let reason = refused
-        .err()
-        .context("a type that is used is replaced")?
-        .to_string();
-    assert!(
-        reason.contains("column mood of table later uses type mood"),
-        "{reason}"
-    );
+    let refused = databases.client(&["import"], b"CREATE TYPE app.mood AS ENUM ();\n").await;
+    let reason = refused.err().context("a type that is used is replaced")?.to_string();
+    assert!(reason.contains("column mood of table later uses type mood"), "{reason}");
     Ok(())
 }
 
@@ -200,22 +173,11 @@ async fn whatever_mariadb_exports_can_be_imported_again() -> Result<()> {
     let server = servers::mariadb().await?;
     let mysql = async |user: &str, script: &str| {
         let mut mysql = Command::new("mysql");
-        mysql.args([
-            "--no-defaults",
-            "--protocol=tcp",
-            "--host=127.0.0.1",
-            "--user",
-            user,
-        ]);
-        mysql
-            .arg(format!("--port={}", server.port))
-            .env("MYSQL_PWD", PASSWORD);
+        mysql.args(["--no-defaults", "--protocol=tcp", "--host=127.0.0.1", "--user", user]);
+        mysql.arg(format!("--port={}", server.port)).env("MYSQL_PWD", PASSWORD);
         output(mysql, script.as_bytes()).await
     };
-    eventually("it lets somebody in", || async {
-        mysql("admin", "").await.ok()
-    })
-    .await?;
+    eventually("it lets somebody in", || async { mysql("admin", "").await.ok() }).await?;
     let password = PASSWORD.replace('\'', "''");
     let account = format!(
         "SET GLOBAL max_allowed_packet = 1073741824;\nCREATE USER app IDENTIFIED BY '{password}';\n\

@@ -31,17 +31,12 @@ async fn extensions_of_the_manifest_are_created_imported_and_restored() -> Resul
     let import = ["service", "import", "shop"];
     let refused = piped(&dev, &import, Some("dump.sql"), "said").await;
     let refused = format!("{refused:?}");
-    assert!(
-        refused.contains("`extensions: [earthdistance]`"),
-        "{refused}"
-    );
+    assert!(refused.contains("`extensions: [earthdistance]`"), "{refused}");
 
     deploy(&dev, &shop("pg_trgm, earthdistance")?).await?;
     piped(&dev, &import, Some("dump.sql"), "said").await?;
     dev.pm(&["service", "backup", "shop"]).await?.success()?;
-    dev.pm(&["service", "restore", "shop", "--yes"])
-        .await?
-        .success()?;
+    dev.pm(&["service", "restore", "shop", "--yes"]).await?.success()?;
 
     let select = "SELECT round(latitude(place)), similarity('a', 'a') FROM shops";
     let found = query(&database_url(&dev).await?, select).await;

@@ -17,10 +17,7 @@ pub(crate) struct Gate {
 impl Gate {
     pub(crate) async fn to(server: u16) -> Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
-        let gate = Self {
-            port: listener.local_addr()?.port(),
-            remaining: Arc::new(AtomicUsize::new(usize::MAX)),
-        };
+        let gate = Self { port: listener.local_addr()?.port(), remaining: Arc::new(AtomicUsize::new(usize::MAX)) };
         let remaining = Arc::clone(&gate.remaining);
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -49,8 +46,7 @@ async fn proxy(client: TcpStream, server: u16, remaining: &AtomicUsize) -> Resul
     let server = TcpStream::connect(("127.0.0.1", server)).await?;
     let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
         (client.into_split(), server.into_split());
-    let downstream =
-        tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+    let downstream = tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
     let mut buffer = vec![0; 16 * 1024];
     loop {
         let count = from_client.read(&mut buffer).await?;
@@ -58,9 +54,7 @@ async fn proxy(client: TcpStream, server: u16, remaining: &AtomicUsize) -> Resul
             usize::MAX => Some(remaining),
             remaining => remaining.checked_sub(1),
         };
-        let is_allowed = remaining
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement)
-            .is_ok();
+        let is_allowed = remaining.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).is_ok();
         if count == 0 || !is_allowed {
             downstream.abort();
             return Ok(());

@@ -45,9 +45,7 @@ async fn application_moves_in_from_heroku_with_its_data() -> Result<()> {
     let create = ["service", "create", "shop", "db", "--plugin", POSTGRES];
     dev.pm(&create).await?.success()?;
     import_variables(&dev).await?;
-    dev.pm(&["deploy", &project.display().to_string()])
-        .await?
-        .success()?;
+    dev.pm(&["deploy", &project.display().to_string()]).await?.success()?;
     assert_eq!(body(&dev, "shop").await?, "first\n");
 
     fs::write(dev.directory().join("latest.dump"), DUMP)?;
@@ -77,27 +75,13 @@ async fn import_variables(dev: &DevProcess) -> Result<()> {
         PmOutput::with_input(&config, &arguments, VARIABLES).await
     };
     let output = import(&[]).await?.success()?.stderr;
-    assert!(
-        output.contains("`DATABASE_URL` overrides the service `db`"),
-        "{output}"
-    );
-    dev.pm(&["env", "unset", "shop", "DATABASE_URL"])
-        .await?
-        .success()?;
-    let output = import(&["--except", "DATABASE_URI"])
-        .await?
-        .failure()?
-        .stderr;
+    assert!(output.contains("`DATABASE_URL` overrides the service `db`"), "{output}");
+    dev.pm(&["env", "unset", "shop", "DATABASE_URL"]).await?.success()?;
+    let output = import(&["--except", "DATABASE_URI"]).await?.failure()?.stderr;
     assert!(output.contains("did you mean `DATABASE_URL`?"), "{output}");
-    let output = import(&["--except", "DATABASE_URL, "])
-        .await?
-        .success()?
-        .stderr;
+    let output = import(&["--except", "DATABASE_URL, "]).await?.success()?.stderr;
     assert!(!output.contains("overrides"), "{output}");
     let list = dev.pm(&["env", "list", "shop"]).await?.success()?.stdout;
-    assert!(
-        list.contains("LEVEL") && list.contains("service db") && !list.contains("(overridden)"),
-        "{list}"
-    );
+    assert!(list.contains("LEVEL") && list.contains("service db") && !list.contains("(overridden)"), "{list}");
     Ok(())
 }

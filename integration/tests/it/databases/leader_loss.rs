@@ -12,10 +12,7 @@ const DATABASES: &str = "select count(*) from pg_database where datname like 'sh
 /// Waits until the server says this to its administrator.
 async fn until(url: &str, sql: &str, answer: &str) -> Result<()> {
     let level = format!("`{sql}` gives {answer}");
-    eventually(&level, || async {
-        (query(url, sql).await? == answer).then_some(())
-    })
-    .await
+    eventually(&level, || async { (query(url, sql).await? == answer).then_some(()) }).await
 }
 
 async fn crash(dev: &mut DevProcess) -> Result<()> {
@@ -33,11 +30,7 @@ async fn leader_crash_never_duplicates_or_leaks_a_database_account() -> Result<(
     let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
 
     // At once, with an account, and with a database.
-    for (made, dropped) in [
-        ("select 1", "select 1"),
-        (ACCOUNTS, DATABASES),
-        (DATABASES, ACCOUNTS),
-    ] {
+    for (made, dropped) in [("select 1", "select 1"), (ACCOUNTS, DATABASES), (DATABASES, ACCOUNTS)] {
         let deploy = ["deploy", "--detach", shop.argument()?];
         dev.pm(&deploy).await?.success()?;
         until(&url, made, "1").await?;
@@ -64,10 +57,7 @@ async fn leader_crash_never_duplicates_or_leaks_a_database_account() -> Result<(
         crash(&mut dev).await?;
         until(&url, DATABASES, "0").await?;
         until(&url, ACCOUNTS, "0").await?;
-        eventually("the application is gone", || async {
-            dev.application("shop").await.err()
-        })
-        .await?;
+        eventually("the application is gone", || async { dev.application("shop").await.err() }).await?;
     }
     dev.mark_passed();
     Ok(())

@@ -27,11 +27,7 @@ pub(super) async fn kill_server(dev: &DevProcess, name: &str) -> Result<()> {
 async fn managed_server_keeps_acknowledged_writes() -> Result<()> {
     require(&[need::POSTGRES]);
     let mut dev = DevProcess::start_isolated().await?;
-    let shop = application(
-        "shop",
-        "paasmaker.service.managedpostgres",
-        COUNT_IN_POSTGRES,
-    )?;
+    let shop = application("shop", "paasmaker.service.managedpostgres", COUNT_IN_POSTGRES)?;
     deploy(&dev, &shop).await?;
     assert_eq!(read(&dev, "shop", "/count").await?, "1");
     let url = database_url(&dev).await?;
@@ -40,11 +36,7 @@ async fn managed_server_keeps_acknowledged_writes() -> Result<()> {
 
     kill_server(&dev, "db.shop").await?;
     writer.wait_for_writes(5).await?;
-    let refused = dev
-        .pm(&["delete", "db.shop", "--yes"])
-        .await?
-        .failure()?
-        .stderr;
+    let refused = dev.pm(&["delete", "db.shop", "--yes"]).await?.failure()?.stderr;
     assert!(refused.contains("is the managed server of"), "{refused}");
 
     // The agent is gone, and the next one finds a server that has died meanwhile.
@@ -72,20 +64,12 @@ async fn managed_server_keeps_acknowledged_writes() -> Result<()> {
 async fn readme_sample_gets_a_database_with_a_single_command() -> Result<()> {
     require(&[need::POSTGRES]);
     let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../manifests/notes");
-    let dev = DevProcess::start_with(DevOptions {
-        deploy: Some(samples.into()),
-        ..DevOptions::default()
-    })
-    .await?;
+    let dev = DevProcess::start_with(DevOptions { deploy: Some(samples.into()), ..DevOptions::default() }).await?;
     let address = format!("http://{}/", dev.router()?);
     let note = "it's \"one\" \\; DROP TABLE notes";
     let answer = eventually("the sample answers", || async {
         let request = reqwest::Client::new().post(&address).body(note);
-        let answer = request
-            .header("host", DevProcess::host("notes"))
-            .send()
-            .await
-            .ok()?;
+        let answer = request.header("host", DevProcess::host("notes")).send().await.ok()?;
         answer.error_for_status().ok()?.text().await.ok()
     })
     .await?;
@@ -94,16 +78,10 @@ async fn readme_sample_gets_a_database_with_a_single_command() -> Result<()> {
     let absent = format!("/apps/{id}/services/absent/export");
     let (status, reason) = console::send(&dev, &absent).await?;
     assert!(status.is_server_error());
-    assert!(
-        reason.contains("there is no service with that name"),
-        "{reason}"
-    );
+    assert!(reason.contains("there is no service with that name"), "{reason}");
     let path = format!("/apps/{id}/services/db/export");
     let (status, dump) = console::send(&dev, &path).await?;
-    assert!(
-        status.is_success() && dump.contains("CREATE TABLE") && dump.contains("DROP TABLE notes"),
-        "{dump}"
-    );
+    assert!(status.is_success() && dump.contains("CREATE TABLE") && dump.contains("DROP TABLE notes"), "{dump}");
     dev.pm(&["delete", "notes", "--yes"]).await?.success()?;
     dev.mark_passed();
     Ok(())
@@ -113,9 +91,7 @@ async fn readme_sample_gets_a_database_with_a_single_command() -> Result<()> {
 /// names accounts that are not here.
 async fn has_its_schema_again(dev: &DevProcess, url: &str) -> Result<()> {
     let reset_sql = "DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TABLE anew (a int)";
-    query(url, reset_sql)
-        .await
-        .context("the schema is made anew")?;
+    query(url, reset_sql).await.context("the schema is made anew")?;
     dev.pm(&["service", "backup", "shop"]).await?.success()?;
     // Only an administrator adds such an extension; all dumps from Heroku have it.
     let dump = "CREATE SCHEMA heroku_ext;\n\
@@ -132,10 +108,7 @@ async fn has_its_schema_again(dev: &DevProcess, url: &str) -> Result<()> {
     let restore = ["service", "restore", "shop", "db", "--yes"];
     dev.pm(&restore).await?.success()?;
 
-    assert_eq!(
-        query(url, "SELECT count(*) FROM anew").await.as_deref(),
-        Some("0")
-    );
+    assert_eq!(query(url, "SELECT count(*) FROM anew").await.as_deref(), Some("0"));
     assert_eq!(query(url, "SELECT a FROM old").await, None);
     Ok(())
 }
@@ -155,29 +128,21 @@ async fn rotated_password_stays_valid_until_no_process_uses_it() -> Result<()> {
 
     dev.pm(&["service", "rotate", "shop"]).await?.success()?;
 
-    eventually(
-        "whoever shares the database has the new password",
-        || async {
-            let read = ["run", "blog", "--", "printenv", "DATABASE_URL"];
-            let output = dev.pm(&read).await.ok()?.stdout;
-            let shared = managed_url(&dev, "db.shop", output.trim()).await.ok()?;
-            query(&shared, "SELECT 1").await?;
-            (shared != old).then_some(())
-        },
-    )
+    eventually("whoever shares the database has the new password", || async {
+        let read = ["run", "blog", "--", "printenv", "DATABASE_URL"];
+        let output = dev.pm(&read).await.ok()?.stdout;
+        let shared = managed_url(&dev, "db.shop", output.trim()).await.ok()?;
+        query(&shared, "SELECT 1").await?;
+        (shared != old).then_some(())
+    })
     .await?;
     // It started once more, and what it made before is its own still.
     assert_eq!(read(&dev, "shop", "/count").await?, "2");
     let new = database_url(&dev).await?;
     assert_ne!(old, new);
-    eventually("the old password counts no more", || async {
-        query(&old, "SELECT 1").await.is_none().then_some(())
-    })
-    .await?;
-    assert_eq!(
-        query(&new, "SELECT count(*) FROM starts").await.as_deref(),
-        Some("2")
-    );
+    eventually("the old password counts no more", || async { query(&old, "SELECT 1").await.is_none().then_some(()) })
+        .await?;
+    assert_eq!(query(&new, "SELECT count(*) FROM starts").await.as_deref(), Some("2"));
     deploy(&dev, &shop).await?;
     dev.pm(&["rollback", "shop"]).await?.success()?;
     assert!(query(&new, "SELECT count(*) FROM starts").await.is_some());
@@ -194,19 +159,16 @@ async fn keeps_triggers(dev: &DevProcess) -> Result<()> {
         let run = ["exec", &running(dev).await?, "--", "bash", "-c", &client];
         Ok::<_, anyhow::Error>(dev.pm(&run).await?.success()?.stdout.trim().to_owned())
     };
-    statement("create table log (a int); create trigger t after insert on starts for each row insert into log values (1)").await?;
-    dev.pm(&["service", "backup", "shop", "db"])
-        .await?
-        .success()?;
-    dev.pm(&["service", "rotate", "shop", "db"])
-        .await?
-        .success()?;
+    statement(
+        "create table log (a int); create trigger t after insert on starts for each row insert into log values (1)",
+    )
+    .await?;
+    dev.pm(&["service", "backup", "shop", "db"]).await?.success()?;
+    dev.pm(&["service", "rotate", "shop", "db"]).await?.success()?;
     statement("insert into starts values ()").await?;
     assert_ne!(statement("select count(*) from log").await?, "count(*)\n0");
 
-    dev.pm(&["service", "restore", "shop", "db", "--yes"])
-        .await?
-        .success()?;
+    dev.pm(&["service", "restore", "shop", "db", "--yes"]).await?.success()?;
 
     statement("insert into starts values ()").await?;
     assert_eq!(statement("select count(*) from log").await?, "count(*)\n1");
@@ -221,9 +183,7 @@ async fn redis_changes_its_password(dev: &DevProcess) -> Result<()> {
         let output = dev.pm(&get).await.ok()?.stdout;
         (output.trim() == "value").then_some(())
     };
-    dev.pm(&["service", "rotate", "shop", "cache"])
-        .await?
-        .success()?;
+    dev.pm(&["service", "rotate", "shop", "cache"]).await?.success()?;
     let new = variable(dev, "REDIS_URL").await?;
     assert_ne!(old, new);
     eventually("the old password counts no more", || async {
@@ -247,18 +207,10 @@ mod gate {
         let dev = DevProcess::start_isolated().await?;
         let shop = application("shop", POSTGRES, COUNT_IN_POSTGRES)?;
         deploy(&dev, &shop).await?;
-        let output = dev
-            .pm(&["service", "backup", "shop"])
-            .await?
-            .success()?
-            .stdout;
+        let output = dev.pm(&["service", "backup", "shop"]).await?.success()?.stdout;
         assert!(output.contains("Made backup 1 of `db`"), "{output}");
         let url = database_url(&dev).await?;
-        let changed = query(
-            &url,
-            "INSERT INTO starts DEFAULT VALUES; CREATE TABLE other (a int)",
-        )
-        .await;
+        let changed = query(&url, "INSERT INTO starts DEFAULT VALUES; CREATE TABLE other (a int)").await;
         ensure!(changed.is_some(), "the database takes changes");
 
         let restore = ["service", "restore", "shop", "db", "--yes"];
@@ -272,10 +224,7 @@ mod gate {
         dev.pm(&plan).await?.success()?;
         let show = ["service", "show", "shop", "--format", "json"];
         let details: Value = dev.pm(&show).await?.success()?.json()?;
-        assert_eq!(
-            details["plan"],
-            serde_json::json!({ "hours": 24, "keep": 3 })
-        );
+        assert_eq!(details["plan"], serde_json::json!({ "hours": 24, "keep": 3 }));
         assert_eq!(details["server"], "db.shop");
         assert!(details["bytes"].as_u64() > Some(0), "{details}");
         dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
@@ -290,28 +239,14 @@ mod gate {
         let shop = application("shop", MYSQL, COUNT_IN_MYSQL)?;
         deploy(&dev, &shop).await?;
         assert_eq!(read(&dev, "shop", "/count").await?, "1");
-        let create = [
-            "service",
-            "create",
-            "shop",
-            "cache",
-            "--plugin",
-            "paasmaker.service.redis",
-        ];
+        let create = ["service", "create", "shop", "cache", "--plugin", "paasmaker.service.redis"];
         dev.pm(&create).await?.success()?;
         assert_eq!(read(&dev, "shop", "/count").await?, "2");
         let ping = r#"redis-cli -u "$REDIS_URL" set key value"#;
         let run = ["run", "shop", "--", "sh", "-c", ping];
         assert_eq!(dev.pm(&run).await?.success()?.stdout.trim(), "OK");
         kill_server(&dev, "cache.shop").await?;
-        let read_key = [
-            "run",
-            "shop",
-            "--",
-            "sh",
-            "-c",
-            r#"redis-cli -u "$REDIS_URL" get key"#,
-        ];
+        let read_key = ["run", "shop", "--", "sh", "-c", r#"redis-cli -u "$REDIS_URL" get key"#];
         eventually("the key is there again", || async {
             let output = dev.pm(&read_key).await.ok()?;
             (output.stdout.trim() == "value").then_some(())
@@ -320,20 +255,10 @@ mod gate {
 
         redis_changes_its_password(&dev).await?;
 
-        let used = dev
-            .pm(&["service", "delete", "shop", "cache", "--yes"])
-            .await?
-            .failure()?
-            .stderr;
+        let used = dev.pm(&["service", "delete", "shop", "cache", "--yes"]).await?.failure()?.stderr;
         assert!(used.contains("pm service detach"), "{used}");
-        dev.pm(&["service", "detach", "shop", "cache"])
-            .await?
-            .success()?;
-        let list = dev
-            .pm(&["service", "list", "shop"])
-            .await?
-            .success()?
-            .stdout;
+        dev.pm(&["service", "detach", "shop", "cache"]).await?.success()?;
+        let list = dev.pm(&["service", "list", "shop"]).await?.success()?.stdout;
         assert!(list.contains("kept until"), "{list}");
         keeps_triggers(&dev).await?;
         mysql::code_is_restored(&dev).await?;

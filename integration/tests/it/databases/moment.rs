@@ -23,25 +23,16 @@ for number in range(10**9):
 async fn deploy_counter(dev: &DevProcess) -> Result<()> {
     let mut shop = TestApp::command("shop", "python3 counter.py instance")?;
     shop.file("counter.py", COUNTER)?;
-    shop.set("/instances/0/standalone", true.into())?.set(
-        "/services",
-        json!([{ "name": "files", "plugin": "paasmaker.service.filesystem" }]),
-    )?;
+    shop.set("/instances/0/standalone", true.into())?
+        .set("/services", json!([{ "name": "files", "plugin": "paasmaker.service.filesystem" }]))?;
     deploy(dev, &shop).await
 }
 
 /// Runs a command line, and returns all its output.
 async fn shell(dev: &DevProcess, line: &str) -> Result<String> {
     let mut bash = tokio::process::Command::new("bash");
-    bash.env("XDG_CONFIG_HOME", dev.config_home())
-        .env("PROGRAM", pm_program()?);
-    let output = typed(
-        bash,
-        dev.directory(),
-        &format!("pm() {{ \"$PROGRAM\" \"$@\"; }}\n{line}"),
-    )
-    .await?
-    .success()?;
+    bash.env("XDG_CONFIG_HOME", dev.config_home()).env("PROGRAM", pm_program()?);
+    let output = typed(bash, dev.directory(), &format!("pm() {{ \"$PROGRAM\" \"$@\"; }}\n{line}")).await?.success()?;
     Ok(output.stderr + &output.stdout)
 }
 
@@ -50,18 +41,10 @@ async fn backup_of_memory_mapped_files_is_consistent_across_all_writers() -> Res
     let dev = DevProcess::start_isolated().await?;
     deploy_counter(&dev).await?;
     shell(&dev, "pm run shop --detach -- python3 counter.py command").await?;
-    eventually("the command counts", async || {
-        shell(&dev, "pm run shop -- test -s /data/files/command-b")
-            .await
-            .ok()
-    })
-    .await?;
+    eventually("the command counts", async || shell(&dev, "pm run shop -- test -s /data/files/command-b").await.ok())
+        .await?;
 
-    let output = shell(
-        &dev,
-        "pm service backup shop; pm service backup shop --download 1 | tar xz",
-    )
-    .await?;
+    let output = shell(&dev, "pm service backup shop; pm service backup shop --download 1 | tar xz").await?;
 
     if output.contains("has no sandboxes") {
         require(&[need::SANDBOXES]);
@@ -70,21 +53,14 @@ async fn backup_of_memory_mapped_files_is_consistent_across_all_writers() -> Res
     for writer in ["instance", "command"] {
         let number = |name| {
             anyhow::Ok(
-                str::from_utf8(&fs::read(dev.directory().join(format!("{writer}-{name}")))?[..9])?
-                    .parse::<u64>()?,
+                str::from_utf8(&fs::read(dev.directory().join(format!("{writer}-{name}")))?[..9])?.parse::<u64>()?,
             )
         };
         let (first, second) = (number('a')?, number('b')?);
-        ensure!(
-            first > 0 && first.abs_diff(second) <= 1,
-            "{writer}: {first}, {second}"
-        );
+        ensure!(first > 0 && first.abs_diff(second) <= 1, "{writer}: {first}, {second}");
     }
     let advice = shell(&dev, "pm cluster what-if lose 1; pm cluster status").await?;
-    ensure!(
-        advice.contains("pm cluster bucket") && advice.contains("All is well"),
-        "{advice}"
-    );
+    ensure!(advice.contains("pm cluster bucket") && advice.contains("All is well"), "{advice}");
     dev.mark_passed();
     Ok(())
 }
@@ -94,18 +70,9 @@ async fn freeze_ends_even_if_the_agent_is_killed_or_hangs() -> Result<()> {
     require(&[need::ROOT]);
     let mut dev = DevProcess::start_isolated().await?;
     deploy_counter(&dev).await?;
-    let pid = dev
-        .instances("shop")
-        .await?
-        .iter()
-        .find_map(|one| one.pid)
-        .context("it runs")?;
+    let pid = dev.instances("shop").await?.iter().find_map(|one| one.pid).context("it runs")?;
     // Enough files for a freeze that a loop can notice.
-    shell(
-        &dev,
-        "pm run shop -- sh -c 'cd /data/files; seq 5000 | xargs touch'",
-    )
-    .await?;
+    shell(&dev, "pm run shop -- sh -c 'cd /data/files; seq 5000 | xargs touch'").await?;
 
     for signal in ["STOP", "KILL"] {
         let line = format!(
@@ -121,9 +88,7 @@ async fn freeze_ends_even_if_the_agent_is_killed_or_hangs() -> Result<()> {
         shell(&dev, &line).await?;
 
         eventually("the application continues", async || {
-            fs::read_to_string(format!("/proc/{pid}/stat"))
-                .ok()
-                .filter(|stat| stat.contains(") S "))
+            fs::read_to_string(format!("/proc/{pid}/stat")).ok().filter(|stat| stat.contains(") S "))
         })
         .await?;
     }
@@ -142,28 +107,17 @@ async fn one_command_restores_a_database_and_files_together() -> Result<()> {
             "echo 'set word {word}' | pm service shell shop db; pm run shop -- sh -c 'echo {word} >/data/files/word'"
         )
     };
-    shell(
-        &dev,
-        &format!(
-            "pm service create shop db --plugin paasmaker.service.redis; {}",
-            write("kept")
-        ),
-    )
-    .await?;
+    shell(&dev, &format!("pm service create shop db --plugin paasmaker.service.redis; {}", write("kept"))).await?;
     let backup = shell(&dev, "pm service backup shop --all").await?;
     shell(&dev, &write("later")).await?;
 
-    let command = backup
-        .split('`')
-        .find(|part| part.starts_with("pm service restore"))
-        .context(backup.clone())?;
+    let command = backup.split('`').find(|part| part.starts_with("pm service restore")).context(backup.clone())?;
     shell(&dev, &format!("{command} --yes")).await?;
 
-    let found = shell(&dev, "echo 'get word' | pm service shell shop db; pm run shop -- cat /data/files/word; pm job list").await?;
-    ensure!(
-        found.matches("kept").count() == 2 && found.matches("restore").count() == 2,
-        "{found}"
-    );
+    let found =
+        shell(&dev, "echo 'get word' | pm service shell shop db; pm run shop -- cat /data/files/word; pm job list")
+            .await?;
+    ensure!(found.matches("kept").count() == 2 && found.matches("restore").count() == 2, "{found}");
     dev.mark_passed();
     Ok(())
 }

@@ -42,19 +42,14 @@ async fn documents_survive_a_restart_a_restore_and_a_deletion() -> Result<()> {
     deploy(&dev, &shop).await?;
 
     assert_eq!(notes(&dev, "first").await?, "first\n");
-    for (login, reason) in [
-        ("//app:wrong@", "Authentication failed"),
-        ("//", "requires authentication"),
-    ] {
+    for (login, reason) in [("//app:wrong@", "Authentication failed"), ("//", "requires authentication")] {
         let words = format!("run shop -- env LOGIN={login} /usr/bin/python3 notes.py");
         let refused = pm(&dev, &words).await?.failure()?.stderr;
         assert!(refused.contains(reason), "{refused}");
     }
-    for (verb, reason) in [
-        ("rotate", "has only one"),
-        ("upgrade --yes", "keeps the image"),
-        ("export", "has no export"),
-    ] {
+    for (verb, reason) in
+        [("rotate", "has only one"), ("upgrade --yes", "keeps the image"), ("export", "has no export")]
+    {
         let refused = pm(&dev, &format!("service {verb} shop db")).await?;
         let refused = refused.failure()?.stderr;
         assert!(refused.contains(reason), "{refused}");
@@ -69,10 +64,8 @@ async fn documents_survive_a_restart_a_restore_and_a_deletion() -> Result<()> {
     // The restore has kept what it replaced.
     pm(&dev, &format!("{restore} 2")).await?.success()?;
     let input = "db.notes.distinct('text').join('+')\n";
-    let printed = PmOutput::with_input(&dev.config_home(), &["service", "shell", "shop"], input)
-        .await?
-        .success()?
-        .stdout;
+    let printed =
+        PmOutput::with_input(&dev.config_home(), &["service", "shell", "shop"], input).await?.success()?.stdout;
     assert!(printed.contains("first+second"), "{printed}");
 
     // The new server has another password than its final backup.
@@ -92,19 +85,12 @@ async fn a_driver_in_a_new_project_gets_a_server() -> Result<()> {
     pm(&dev, &mirror).await?.success()?;
     let procfile = "release: python notes.py first\nweb: python -m http.server $PORT";
     let notes = NOTES.replace("MONGODB_URI", "DB_URL");
-    let files = [
-        ("requirements.txt", "pymongo"),
-        ("notes.py", &notes),
-        ("Procfile", procfile),
-    ];
+    let files = [("requirements.txt", "pymongo"), ("notes.py", &notes), ("Procfile", procfile)];
     let project = crate::needs::write(&dev, "shop", &files)?;
 
     let output = dev.pm(&["deploy", &project]).await?.success()?.stderr;
 
-    assert!(
-        output.contains("its MongoDB by DB_URL") && output.contains("| first"),
-        "{output}"
-    );
+    assert!(output.contains("its MongoDB by DB_URL") && output.contains("| first"), "{output}");
     dev.mark_passed();
     Ok(())
 }

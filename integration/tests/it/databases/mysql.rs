@@ -52,13 +52,8 @@ pub(super) async fn code_is_restored(dev: &DevProcess) -> Result<()> {
     piped(dev, &import_copy, Some("whole.sql"), "said").await?;
 
     check_code(dev, "copy").await?;
-    dev.pm(&["service", "backup", "shop", "db"])
-        .await?
-        .success()?;
-    fs::write(
-        file("change.sql"),
-        "DROP PROCEDURE note; CREATE PROCEDURE later() SELECT 1;",
-    )?;
+    dev.pm(&["service", "backup", "shop", "db"]).await?.success()?;
+    fs::write(file("change.sql"), "DROP PROCEDURE note; CREATE PROCEDURE later() SELECT 1;")?;
     piped(dev, &import, Some("change.sql"), "said").await?;
     let restore = ["service", "restore", "shop", "db", "--yes"];
     dev.pm(&restore).await?.success()?;
@@ -73,10 +68,6 @@ async fn check_code(dev: &DevProcess, name: &str) -> Result<()> {
     let output = fs::read_to_string(dev.directory().join("used"))?;
     let mut output: Vec<&str> = output.lines().filter(|line| !line.contains('(')).collect();
     output.sort_unstable();
-    assert_eq!(
-        output,
-        ["event someday", "note 0", "others 0", "sum 4", "twice 1"],
-        "{name}"
-    );
+    assert_eq!(output, ["event someday", "note 0", "others 0", "sum 4", "twice 1"], "{name}");
     Ok(())
 }

@@ -28,10 +28,7 @@ async fn service_provided_by_a_program_can_be_shared_between_applications() -> R
     let dev = DevProcess::start_isolated().await?;
     let add = ["offer", "add", "search", "--program"];
     let absent = dev.pm(&add).await?.failure()?.stderr;
-    assert!(
-        absent.contains("every machine with a pacemaker"),
-        "{absent}"
-    );
+    assert!(absent.contains("every machine with a pacemaker"), "{absent}");
     let programs = dev.data().join("services");
     fs::create_dir_all(&programs)?;
     fs::write(programs.join("search"), PROGRAM)?;
@@ -46,22 +43,13 @@ async fn service_provided_by_a_program_can_be_shared_between_applications() -> R
     ensure!(fs::read_to_string(&index)?.contains("\"service\":\"db\""));
 
     deploy(&dev, &TestApp::site("blog", "ready")?).await?;
-    let attach = [
-        "service", "attach", "blog", "index", "--of", "shop", "--named", "db",
-    ];
+    let attach = ["service", "attach", "blog", "index", "--of", "shop", "--named", "db"];
     dev.pm(&attach).await?.success()?;
     let run = ["run", "blog", "--", "printenv", "PM_SERVICES"];
     let services: Value = dev.pm(&run).await?.success()?.json()?;
     assert_eq!(services["index"]["url"], "http://search.example.com/shop");
-    let refused = dev
-        .pm(&["delete", "shop", "--yes"])
-        .await?
-        .failure()?
-        .stderr;
-    assert!(
-        refused.contains("the other application is `blog` in workspace `default`"),
-        "{refused}"
-    );
+    let refused = dev.pm(&["delete", "shop", "--yes"]).await?.failure()?.stderr;
+    assert!(refused.contains("the other application is `blog` in workspace `default`"), "{refused}");
 
     dev.pm(&["delete", "blog", "--yes"]).await?.success()?;
     ensure!(index.exists(), "it is not blog's to remove");

@@ -35,10 +35,7 @@ impl Snapshot {
         let now = "SELECT ceil(extract(epoch FROM now()) * 1000)::bigint";
         let run_sql = async |statement| query(url, statement).await.context(statement);
         run_sql(write).await?;
-        let (time, rows) = (
-            Timestamp(run_sql(now).await?.parse()?),
-            run_sql(ROWS).await?,
-        );
+        let (time, rows) = (Timestamp(run_sql(now).await?.parse()?), run_sql(ROWS).await?);
         run_sql(write).await?;
         Ok(Self { time, rows })
     }
@@ -49,15 +46,7 @@ impl Snapshot {
 
     async fn restore(&self, dev: &DevProcess, url: &str) -> Result<()> {
         let time = self.time.to_string();
-        let restore = [
-            "service",
-            "restore",
-            "shop",
-            "--to",
-            &time,
-            "--yes",
-            "--format=json",
-        ];
+        let restore = ["service", "restore", "shop", "--to", &time, "--yes", "--format=json"];
         let restored: serde_json::Value = dev.pm(&restore).await?.success()?.json()?;
         assert!(self.is_live(url).await, "the rows of {time}");
         // Otherwise, each base backup would be larger than the one before.
@@ -97,9 +86,7 @@ async fn kill_during_recoveries(dev: &mut DevProcess, url: &str) -> Result<u32> 
         let snapshot = Snapshot::between_writes(url).await?;
         let request = RecoverRequest { to: snapshot.time };
         let client = dev.client()?;
-        client
-            .change(&RECOVER, names.clone(), &request, None)
-            .await?;
+        client.change(&RECOVER, names.clone(), &request, None).await?;
         lasts(STEP * kills.pow(2)).await;
         if backup(dev).await.is_some() {
             return writer.finish().await.map(|()| kills);
@@ -163,9 +150,7 @@ mod gate {
         first.restore(&dev, &url).await?;
         // That restore has replaced the database in which this was written.
         let time = second.time.to_string();
-        let copy = [
-            "service", "restore", "shop", "--to", &time, "--into", "check",
-        ];
+        let copy = ["service", "restore", "shop", "--to", &time, "--into", "check"];
         dev.pm(&copy).await?.success()?;
         assert!(first.is_live(&url).await);
         let swap = ["service", "restore", "shop", "--swap", "check", "--yes"];
@@ -176,11 +161,7 @@ mod gate {
         let refused = dev.pm(&early).await?.failure()?.stderr;
         assert!(refused.contains("choose a time since"), "{refused}");
         let output = dev.pm(&["service", "show", "shop"]).await?.success()?;
-        assert!(
-            output.stdout.contains("any time since"),
-            "{}",
-            output.stdout
-        );
+        assert!(output.stdout.contains("any time since"), "{}", output.stdout);
         dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
         dev.mark_passed();
         Ok(())

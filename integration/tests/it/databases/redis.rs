@@ -79,8 +79,7 @@ impl Keys {
     }
 
     async fn dump(&self) -> Result<String> {
-        self.redis_cli(&["eval", DUMP_KEYS, "0", &self.prefix])
-            .await
+        self.redis_cli(&["eval", DUMP_KEYS, "0", &self.prefix]).await
     }
 }
 
@@ -119,13 +118,7 @@ async fn keys_move_between_managed_and_external_redis_servers() -> Result<()> {
     let mut gzip = Command::new("gzip");
     let packed = gzip.arg(dev.directory().join("keys")).status().await?;
     ensure!(packed.success(), "gzip packs it");
-    piped(
-        &dev,
-        &["service", "import", "shop", "cache"],
-        Some("keys.gz"),
-        "said",
-    )
-    .await?;
+    piped(&dev, &["service", "import", "shop", "cache"], Some("keys.gz"), "said").await?;
     assert_eq!(shop.dump().await?, filled);
     let audit = dev.pm(&["audit"]).await?.success()?.stdout;
     assert!(audit.contains("imported data into `cache`"), "{audit}");
@@ -146,10 +139,7 @@ async fn backups_are_exact(dev: &DevProcess, name: &str, keys: &Keys) -> Result<
     let before = keys.dump().await?;
     let backup = ["service", "backup", name, "--format", "json"];
     let number = dev.pm(&backup).await?.success()?.json::<Value>()?["number"].to_string();
-    let (key, later) = (
-        format!("{}list", keys.prefix),
-        format!("{}new", keys.prefix),
-    );
+    let (key, later) = (format!("{}list", keys.prefix), format!("{}new", keys.prefix));
     keys.redis_cli(&["del", &key]).await?;
     keys.redis_cli(&["set", &later, "1"]).await?;
 
@@ -157,33 +147,20 @@ async fn backups_are_exact(dev: &DevProcess, name: &str, keys: &Keys) -> Result<
     dev.pm(&restore).await?.success()?;
 
     // On a server of its own, the replaced keys are there until they are stored as a backup.
-    eventually("the keys are what they were", || async {
-        (keys.dump().await.ok()? == before).then_some(())
-    })
-    .await?;
+    eventually("the keys are what they were", || async { (keys.dump().await.ok()? == before).then_some(()) }).await?;
     let show = ["service", "show", name, "cache", "--format", "json"];
     let details: Value = dev.pm(&show).await?.success()?.json()?;
     let replaced = details["backups"][1]["number"].to_string();
     let restore = [&restore[..], &["--backup", &replaced]].concat();
     dev.pm(&restore).await?.success()?;
     assert_eq!(keys.redis_cli(&["get", &later]).await?, "1");
-    dev.pm(&[
-        "service", "restore", name, "cache", "--yes", "--backup", &number,
-    ])
-    .await?
-    .success()?;
-    eventually("the keys are what they were again", || async {
-        (keys.dump().await.ok()? == before).then_some(())
-    })
-    .await
+    dev.pm(&["service", "restore", name, "cache", "--yes", "--backup", &number]).await?.success()?;
+    eventually("the keys are what they were again", || async { (keys.dump().await.ok()? == before).then_some(()) })
+        .await
 }
 
 /// What a server has saved is refused with words; what it has written as commands is taken.
-async fn wrong_files_are_refused(
-    dev: &DevProcess,
-    server: &servers::Server,
-    keys: &Keys,
-) -> Result<()> {
+async fn wrong_files_are_refused(dev: &DevProcess, server: &servers::Server, keys: &Keys) -> Result<()> {
     let before = keys.dump().await?;
     let file = |name: &str| dev.directory().join(name);
     keys.redis_cli(&["save"]).await?;
@@ -212,17 +189,10 @@ async fn wrong_files_are_refused(
     // As the manual shows it.
     keys.redis_cli(&["flushall"]).await?;
     keys.redis_cli(&["eval", FILL, "0", ""]).await?;
-    keys.redis_cli(&["config", "set", "aof-use-rdb-preamble", "no"])
-        .await?;
-    keys.redis_cli(&["config", "set", "appendonly", "yes"])
-        .await?;
-    let written = server
-        .directory()
-        .join("appendonlydir/appendonly.aof.1.base.aof");
-    eventually("the server has written its keys", || async {
-        written.exists().then_some(())
-    })
-    .await?;
+    keys.redis_cli(&["config", "set", "aof-use-rdb-preamble", "no"]).await?;
+    keys.redis_cli(&["config", "set", "appendonly", "yes"]).await?;
+    let written = server.directory().join("appendonlydir/appendonly.aof.1.base.aof");
+    eventually("the server has written its keys", || async { written.exists().then_some(()) }).await?;
     keys.redis_cli(&["flushall"]).await?;
     fs::copy(&written, file("commands"))?;
     piped(dev, &import, Some("commands"), "said").await?;

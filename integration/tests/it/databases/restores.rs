@@ -27,7 +27,8 @@ const BEFORE: &str = "CREATE TABLE writes (number bigint PRIMARY KEY); \
     CREATE TABLE content (a int PRIMARY KEY); INSERT INTO content VALUES (1);\n";
 const AFTER: &str = "DELETE FROM content; INSERT INTO content VALUES (2), (3);\n";
 /// Another table, which an import may load again.
-const EXTRA_TABLE: &str = "DROP TABLE IF EXISTS more;\nCREATE TABLE more (a int PRIMARY KEY);\nINSERT INTO more VALUES (1);\n";
+const EXTRA_TABLE: &str =
+    "DROP TABLE IF EXISTS more;\nCREATE TABLE more (a int PRIMARY KEY);\nINSERT INTO more VALUES (1);\n";
 /// Works only if all of it is in the same database as its tables.
 const CODE: &str = "\
 CREATE TABLE parts (a int, FOREIGN KEY (a) REFERENCES content (a) ON DELETE CASCADE);\n\
@@ -113,27 +114,15 @@ async fn show_service(dev: &DevProcess) -> Result<Value> {
 }
 
 fn request(backup: u64) -> RestoreRequest {
-    RestoreRequest {
-        backup: Some(backup),
-        ..RestoreRequest::default()
-    }
+    RestoreRequest { backup: Some(backup), ..RestoreRequest::default() }
 }
 
 /// Restores a backup, which may take several leaders; true if one had to die.
-async fn restore(
-    dev: &mut DevProcess,
-    gate: &Gate,
-    request: RestoreRequest,
-    messages: usize,
-) -> Result<bool> {
+async fn restore(dev: &mut DevProcess, gate: &Gate, request: RestoreRequest, messages: usize) -> Result<bool> {
     let shop = dev.application("shop").await?.id;
     let names = (shop, ServiceName::parse("db")?);
     gate.close_after(messages);
-    let order = dev
-        .client()?
-        .change(&RESTORE, names, &request, None)
-        .await?
-        .order;
+    let order = dev.client()?.change(&RESTORE, names, &request, None).await?.order;
     let ended = async |dev: &DevProcess| {
         let ended = show_service(dev).await.ok()?["ended"].take();
         let ended: EndedOrder = serde_json::from_value(ended).ok()?;
@@ -197,15 +186,10 @@ async fn shop_with_backup(kind: &DatabaseKind, server: &Server) -> Result<(DevPr
     fs::write(dev.directory().join("before"), [BEFORE, kind.code].concat())?;
     fs::write(dev.directory().join("after"), AFTER)?;
     let [header, footer] = kind.dump;
-    fs::write(
-        dev.directory().join("more"),
-        [header, EXTRA_TABLE, footer].concat(),
-    )?;
+    fs::write(dev.directory().join("more"), [header, EXTRA_TABLE, footer].concat())?;
     let import = ["service", "import", "shop", "db", "--no-backup"];
     piped(&dev, &import, Some("before"), "said").await?;
-    dev.pm(&["service", "backup", "shop", "db"])
-        .await?
-        .success()?;
+    dev.pm(&["service", "backup", "shop", "db"]).await?.success()?;
     wait_tested(&dev, "shop", 1).await?;
     piped(&dev, &import, Some("after"), "said").await?;
     Ok((dev, gate))
@@ -219,19 +203,10 @@ async fn copies_survive(kind: &DatabaseKind, server: Server) -> Result<()> {
     let fill = ["service", "clone", "shop", "source", "--yes"];
     dev.pm(&fill).await?.success()?;
     dev.pm(&["service", "backup", "source"]).await?.success()?;
-    let (name, live) = (
-        ServiceName::parse("check")?,
-        kind.databases(port).await?.remove(0),
-    );
-    let copy = RestoreRequest {
-        copy: Some(name),
-        ..request(1)
-    };
+    let (name, live) = (ServiceName::parse("check")?, kind.databases(port).await?.remove(0));
+    let copy = RestoreRequest { copy: Some(name), ..request(1) };
     let clone = RestoreRequest {
-        of: Some(Origin {
-            application: dev.application("source").await?.id,
-            service: ServiceName::parse("db")?,
-        }),
+        of: Some(Origin { application: dev.application("source").await?.id, service: ServiceName::parse("db")? }),
         ..RestoreRequest::default()
     };
     wait_tested(dev, "source", 2).await?;
@@ -239,24 +214,14 @@ async fn copies_survive(kind: &DatabaseKind, server: Server) -> Result<()> {
     for messages in (1..).step_by(STEP.div_ceil(rounds(1, 1, 50))) {
         let before = kills;
         kills += usize::from(restore(dev, gate, copy.clone(), messages).await?);
-        assert_eq!(
-            kind.query(port, &live, SUM_QUERY).await?,
-            ["5"],
-            "copied after {messages} messages"
-        );
+        assert_eq!(kind.query(port, &live, SUM_QUERY).await?, ["5"], "copied after {messages} messages");
         let number = show_service(dev).await?["backups"][1]["number"].as_u64();
         let swap = request(number.context("the copy is listed")?);
         for (request, sum) in [(swap, "1"), (clone.clone(), "5")] {
             kills += usize::from(restore(dev, gate, request, messages).await?);
-            assert_eq!(
-                kind.query(port, &live, SUM_QUERY).await?,
-                [sum],
-                "after {messages} messages"
-            );
+            assert_eq!(kind.query(port, &live, SUM_QUERY).await?, [sum], "after {messages} messages");
             if !kind.code.is_empty() {
-                let found = kind
-                    .query(port, &live, "SELECT count(*) FROM doubled")
-                    .await?;
+                let found = kind.query(port, &live, "SELECT count(*) FROM doubled").await?;
                 assert_eq!(found.len(), 1, "after {messages} messages");
             }
             delete_replaced(kind, dev, port).await?;
@@ -307,14 +272,7 @@ async fn survives(kind: &DatabaseKind, server: &Server) -> Result<()> {
         let found = kind.query(server.port, &live, SUM_QUERY).await?;
         assert_eq!(found, ["5"], "after {messages} messages");
         let backup_number = show_service(&dev).await?["backups"][1]["number"].to_string();
-        let delete = [
-            "service",
-            "backup",
-            "shop",
-            "db",
-            "--delete",
-            &backup_number,
-        ];
+        let delete = ["service", "backup", "shop", "db", "--delete", &backup_number];
         dev.pm(&delete).await?.success()?;
         eventually("only the live database is left", || async {
             let remaining = kind.databases(server.port).await.ok()?;

@@ -36,11 +36,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts a program that listens on this port.
-    async fn new(
-        program: &Path,
-        (directory, ports): (TempDir, PortRange),
-        arguments: &[String],
-    ) -> Result<Self> {
+    async fn new(program: &Path, (directory, ports): (TempDir, PortRange), arguments: &[String]) -> Result<Self> {
         let mut server = Self {
             program: program.to_owned(),
             arguments: arguments.to_vec(),
@@ -56,15 +52,10 @@ impl Server {
     pub(crate) async fn start(&mut self) -> Result<()> {
         let mut command = as_nobody(&self.program);
         command.args(&self.arguments).kill_on_drop(true);
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         self.child = Some(command.spawn()?);
         eventually("the server listens", || async {
-            tokio::net::TcpStream::connect(("127.0.0.1", self.port))
-                .await
-                .ok()
+            tokio::net::TcpStream::connect(("127.0.0.1", self.port)).await.ok()
         })
         .await?;
         Ok(())
@@ -121,11 +112,7 @@ impl Server {
 }
 
 /// Offers what listens on a port of this machine, as whoever is logged in there.
-pub(crate) async fn offer(
-    config: &Path,
-    plugin: &str,
-    (user, port): (&str, u16),
-) -> Result<String> {
+pub(crate) async fn offer(config: &Path, plugin: &str, (user, port): (&str, u16)) -> Result<String> {
     let port = port.to_string();
     let server = ["--host", "127.0.0.1", "--port", &port, "--user", user];
     let add = [&["offer", "add", plugin], &server[..]].concat();
@@ -141,23 +128,11 @@ pub(crate) async fn offer(
 pub(crate) async fn postgres() -> Result<Server> {
     let programs = need::POSTGRES.path();
     let directory = server_dir()?;
-    let (data, password) = (
-        directory.path().join("data"),
-        directory.path().join("password"),
-    );
+    let (data, password) = (directory.path().join("data"), directory.path().join("password"));
     fs::write(&password, PASSWORD)?;
     let mut init = as_nobody(&programs.join("initdb"));
-    init.args([
-        "--username=admin",
-        "--auth=scram-sha-256",
-        "--no-sync",
-        "--encoding=UTF8",
-        "--locale=C",
-    ]);
-    init.arg("--pgdata")
-        .arg(&data)
-        .arg("--pwfile")
-        .arg(&password);
+    init.args(["--username=admin", "--auth=scram-sha-256", "--no-sync", "--encoding=UTF8", "--locale=C"]);
+    init.arg("--pgdata").arg(&data).arg("--pwfile").arg(&password);
     run_setup(init).await?;
     let ports = PortRange::take()?;
     let port = *ports.ports().start();
@@ -176,10 +151,7 @@ pub(crate) async fn postgres() -> Result<Server> {
 pub(crate) async fn mariadb() -> Result<Server> {
     let program = &need::MARIADB.path();
     let directory = server_dir()?;
-    let (data, first) = (
-        directory.path().join("data"),
-        directory.path().join("first.sql"),
-    );
+    let (data, first) = (directory.path().join("data"), directory.path().join("first.sql"));
     let password = PASSWORD.replace('\'', "''");
     fs::write(
         &first,
@@ -188,11 +160,7 @@ pub(crate) async fn mariadb() -> Result<Server> {
         ),
     )?;
     let mut init = as_nobody(Path::new("mariadb-install-db"));
-    init.args([
-        "--no-defaults",
-        "--skip-test-db",
-        "--auth-root-authentication-method=normal",
-    ]);
+    init.args(["--no-defaults", "--skip-test-db", "--auth-root-authentication-method=normal"]);
     init.arg(format!("--datadir={}", data.display()));
     run_setup(init).await?;
     let ports = PortRange::take()?;
@@ -225,12 +193,7 @@ pub(crate) async fn redis() -> Result<Server> {
         chown(&settings, Some(NOBODY), Some(NOBODY))?;
     }
     let arguments = [text(&settings)?];
-    Server::new(
-        Path::new("/usr/bin/redis-server"),
-        (directory, ports),
-        &arguments,
-    )
-    .await
+    Server::new(Path::new("/usr/bin/redis-server"), (directory, ports), &arguments).await
 }
 
 fn text(path: &Path) -> Result<String> {
@@ -239,9 +202,7 @@ fn text(path: &Path) -> Result<String> {
 
 /// A directory that the server may write to.
 fn server_dir() -> Result<TempDir> {
-    let directory = tempfile::Builder::new()
-        .prefix("pm-test-server-")
-        .tempdir()?;
+    let directory = tempfile::Builder::new().prefix("pm-test-server-").tempdir()?;
     if nix::unistd::geteuid().is_root() {
         chown(directory.path(), Some(NOBODY), Some(NOBODY))?;
     }

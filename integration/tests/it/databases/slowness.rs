@@ -21,10 +21,7 @@ async fn output_with(dev: &DevProcess, command: &[&str], parts: &[&str]) -> Resu
     let expected = format!("{command:?} prints {parts:?}");
     eventually(&expected, || async {
         let output = dev.pm(command).await.ok()?.stdout;
-        parts
-            .iter()
-            .all(|part| output.contains(part))
-            .then_some(output)
+        parts.iter().all(|part| output.contains(part)).then_some(output)
     })
     .await
 }
@@ -36,13 +33,8 @@ async fn explain_to_viewer(dev: &DevProcess) -> Result<String> {
     let home = tempfile::tempdir()?;
     let login = ["login", dev.api()?, "--invitation"];
     let input = format!("{invitation}\nfour green words\n");
-    PmOutput::with_input(home.path(), &login, &input)
-        .await?
-        .success()?;
-    Ok(PmOutput::with_input(home.path(), WHY, "")
-        .await?
-        .success()?
-        .stdout)
+    PmOutput::with_input(home.path(), &login, &input).await?.success()?;
+    Ok(PmOutput::with_input(home.path(), WHY, "").await?.success()?.stdout)
 }
 
 #[tokio::test]
@@ -51,8 +43,7 @@ async fn why_leads_to_a_missing_index_and_a_lock() -> Result<()> {
     let dev = DevProcess::start_isolated().await?;
     deploy(&dev, &application("shop", POSTGRES, "true")?).await?;
     let url = database_url(&dev).await?;
-    let create =
-        "CREATE TABLE orders AS SELECT md5(n::text) AS email FROM generate_series(1, 100000) n";
+    let create = "CREATE TABLE orders AS SELECT md5(n::text) AS email FROM generate_series(1, 100000) n";
     query(&url, create).await.context("the table is created")?;
 
     let search = "SELECT * FROM orders WHERE email = 'ada@example.com';".repeat(20);
@@ -65,19 +56,12 @@ async fn why_leads_to_a_missing_index_and_a_lock() -> Result<()> {
     let observe = Box::pin(async {
         let parts = ["waited for a lock", "LOCK orders", "pg_terminate_backend"];
         let why = output_with(&dev, WHY, &parts).await?;
-        let log = output_with(
-            &dev,
-            &["logs", "db.shop"],
-            &["still waiting", "LOCK orders"],
-        )
-        .await?;
+        let log = output_with(&dev, &["logs", "db.shop"], &["still waiting", "LOCK orders"]).await?;
         let remedy = why.split('`').find(|part| part.starts_with("SELECT pg_"));
         let remedy = remedy.context("it names a statement")?;
         query(&url, remedy).await.context("the statement runs")?;
-        eventually("no session waits", || async {
-            (!dev.pm(WHY).await.ok()?.stdout.contains(parts[0])).then_some(())
-        })
-        .await?;
+        eventually("no session waits", || async { (!dev.pm(WHY).await.ok()?.stdout.contains(parts[0])).then_some(()) })
+            .await?;
         anyhow::Ok(log)
     });
     let log = tokio::select! {
@@ -102,9 +86,7 @@ async fn why_names_a_slow_query_of_mysql_and_a_server_that_hangs() -> Result<()>
     let server = dev.instances("db.shop").await?[0].pid;
     let server = Pid::from_raw(server.context("the server runs")?.try_into()?);
 
-    query(&url, "SELECT SLEEP(1.1) AS monthly_report")
-        .await
-        .context("the query runs")?;
+    query(&url, "SELECT SLEEP(1.1) AS monthly_report").await.context("the query runs")?;
     output_with(&dev, WHY, &["monthly_report"]).await?;
     kill(server, Signal::SIGSTOP)?;
     let explained = dev.pm(WHY).await;

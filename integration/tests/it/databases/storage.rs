@@ -43,12 +43,8 @@ impl Storage {
             .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
-        eventually("the server listens", || async {
-            tokio::net::TcpStream::connect(("127.0.0.1", port))
-                .await
-                .ok()
-        })
-        .await?;
+        eventually("the server listens", || async { tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok() })
+            .await?;
         let anonymous = [
             ("AWS_ENDPOINT_URL_S3", format!("http://127.0.0.1:{port}")),
             ("AWS_DEFAULT_REGION", "us-east-1".to_owned()),
@@ -56,13 +52,7 @@ impl Storage {
             ("AWS_SECRET_ACCESS_KEY", "nothing".to_owned()),
         ];
         let anonymous = anonymous.map(|(name, value)| (name.to_owned(), value));
-        let mut storage = Self {
-            programs,
-            port,
-            _ports: ports,
-            _server: server,
-            admin: anonymous.into(),
-        };
+        let mut storage = Self { programs, port, _ports: ports, _server: server, admin: anonymous.into() };
         let key = storage.client(&storage.admin, &["found"]).await?;
         let [id, secret]: [String; 2] = serde_json::from_str(&key)?;
         let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
@@ -75,9 +65,7 @@ impl Storage {
     async fn client(&self, variables: &Variables, arguments: &[&str]) -> Result<String> {
         let script = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut client = Command::new(self.programs.join("python3"));
-        client
-            .arg(script.join("tests/it/databases/storage/client.py"))
-            .args(arguments);
+        client.arg(script.join("tests/it/databases/storage/client.py")).args(arguments);
         let client = client.env_clear().envs(variables).output().await?;
         let output = String::from_utf8_lossy(&client.stderr);
         ensure!(client.status.success(), "{arguments:?}: {output}");
@@ -93,9 +81,7 @@ impl Storage {
     }
 
     async fn list(&self) -> Result<Value> {
-        Ok(serde_json::from_str(
-            &self.client(&self.admin, &["show"]).await?,
-        )?)
+        Ok(serde_json::from_str(&self.client(&self.admin, &["show"]).await?)?)
     }
 }
 
@@ -103,9 +89,7 @@ impl Storage {
 async fn variables(dev: &DevProcess, application: &str) -> Result<Variables> {
     let reported = read(dev, application, "/count").await?;
     let reported = reported.lines().filter_map(|line| line.split_once('='));
-    Ok(reported
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect())
+    Ok(reported.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
 }
 
 #[tokio::test]
@@ -114,17 +98,11 @@ async fn application_keys_grant_access_only_to_their_own_buckets() -> Result<()>
     let dev = DevProcess::start_isolated().await?;
     let output = storage.offer(&dev).await?.success()?.stdout;
     assert!(output.contains("S3 at http://127.0.0.1"), "{output}");
-    let (shop, blog) = (
-        application("shop", BUCKET, PRINT_ENV)?,
-        application("blog", BUCKET, PRINT_ENV)?,
-    );
+    let (shop, blog) = (application("shop", BUCKET, PRINT_ENV)?, application("blog", BUCKET, PRINT_ENV)?);
     deploy(&dev, &shop).await?;
     deploy(&dev, &blog).await?;
 
-    let (first, other) = (
-        variables(&dev, "shop").await?,
-        variables(&dev, "blog").await?,
-    );
+    let (first, other) = (variables(&dev, "shop").await?, variables(&dev, "blog").await?);
     assert_eq!(storage.client(&first, &["keep"]).await?, "kept");
     let mut attacker = first.clone();
     attacker.insert("BUCKET_NAME".to_owned(), other["BUCKET_NAME"].clone());
@@ -152,13 +130,8 @@ async fn application_keys_grant_access_only_to_their_own_buckets() -> Result<()>
 
     dev.pm(&["delete", "shop", "--yes"]).await?.success()?;
     let remaining = storage.list().await?;
-    assert_eq!(
-        remaining["buckets"],
-        serde_json::json!([other["BUCKET_NAME"]])
-    );
-    let accounts = remaining["accounts"]
-        .as_object()
-        .context("it has accounts")?;
+    assert_eq!(remaining["buckets"], serde_json::json!([other["BUCKET_NAME"]]));
+    let accounts = remaining["accounts"].as_object().context("it has accounts")?;
     assert_eq!(accounts.len(), 2, "{accounts:?}");
     assert_eq!(storage.client(&other, &["keep"]).await?, "kept");
     dev.mark_passed();

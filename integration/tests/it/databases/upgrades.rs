@@ -27,9 +27,7 @@ const STEPS: [Step; 7] = [
     ("the server has stopped", |live, _| !is_running(live)),
     ("the old data is read", |live, _| is_test_running(live)),
     ("the copy is created", |_, copy| copy.exists()),
-    ("pg_upgrade runs", |_, copy| {
-        copy.join("pg_upgrade_output.d").exists() && is_running(copy)
-    }),
+    ("pg_upgrade runs", |_, copy| copy.join("pg_upgrade_output.d").exists() && is_running(copy)),
     ("the copy is tried", |_, copy| is_test_running(copy)),
     ("the data is swapped", |live, _| {
         fs::read_to_string(live.join("PG_VERSION")).is_ok_and(|major| major.trim() == NEW)
@@ -70,9 +68,7 @@ async fn upgrade_loses_no_write_whenever_it_is_killed() -> Result<()> {
     machine.install_new()?;
     assert!(!machine.processes_with_data()?.is_empty());
     let victims = [Victim::Agent, Victim::Sandboxes, Victim::Both];
-    let all = STEPS
-        .iter()
-        .flat_map(|step| victims.map(|one| (*step, one)));
+    let all = STEPS.iter().flat_map(|step| victims.map(|one| (*step, one)));
     let cases = match Tier::current() {
         Tier::Soak => all.collect::<Vec<_>>().repeat(rounds(1, 1, 2)),
         Tier::Default | Tier::All => vec![(STEPS[3], Victim::Both)],
@@ -110,17 +106,10 @@ async fn archive_reaches_the_point_before_an_upgrade() -> Result<()> {
     machine.upgrade(&[]).await?.success()?;
 
     let shop = dev.application("shop").await?.id;
-    let point = dev
-        .client()?
-        .get(&VIEW, shop, &NoQuery {})
-        .await?
-        .points
-        .remove(0);
+    let point = dev.client()?.get(&VIEW, shop, &NoQuery {}).await?.points.remove(0);
     let windows = archive(dev).await?.windows;
     assert!(
-        windows
-            .iter()
-            .any(|window| (window.from..=window.until).contains(&point.at)),
+        windows.iter().any(|window| (window.from..=window.until).contains(&point.at)),
         "{point:?} is not in {windows:?}"
     );
     machine.mark_passed();
@@ -150,10 +139,7 @@ async fn removed_programs_are_reported_and_the_server_is_not_stopped() -> Result
     assert_eq!(query(&machine.url, started).await, Some(before));
     if Tier::current() == Tier::Soak {
         machine.move_old("removed", "programs")?;
-        eventually("the warning ends", || async {
-            status().await.filter(|output| !output.contains(&install))
-        })
-        .await?;
+        eventually("the warning ends", || async { status().await.filter(|output| !output.contains(&install)) }).await?;
     }
     machine.mark_passed();
     Ok(())

@@ -28,12 +28,7 @@ pub(crate) async fn query(url: &str, statement: &str) -> Option<String> {
         true => mariadb(&Url::parse(url).ok()?, statement)?,
         false => psql(url, statement),
     };
-    let ended = client
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output()
-        .await
-        .ok()?;
+    let ended = client.stdin(Stdio::null()).kill_on_drop(true).output().await.ok()?;
     let output = String::from_utf8_lossy(&ended.stdout).trim().to_owned();
     ended.status.success().then_some(output)
 }
@@ -61,11 +56,7 @@ fn mariadb(url: &Url, statement: &str) -> Option<Command> {
 impl Writer {
     /// Makes a table, and begins.
     pub(crate) async fn start(url: &str) -> Result<Self> {
-        let created = query(
-            url,
-            "CREATE TABLE IF NOT EXISTS writes (number bigint PRIMARY KEY)",
-        )
-        .await;
+        let created = query(url, "CREATE TABLE IF NOT EXISTS writes (number bigint PRIMARY KEY)").await;
         ensure!(created.is_some(), "no table can be made");
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         let (written, target_url) = (Arc::clone(&acknowledged), url.to_owned());
@@ -74,34 +65,22 @@ impl Writer {
                 let number = NEXT.fetch_add(1, Ordering::Relaxed);
                 let write = format!("INSERT INTO writes VALUES ({number})");
                 if query(&target_url, &write).await.is_some() {
-                    written
-                        .lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .push(number);
+                    written.lock().unwrap_or_else(PoisonError::into_inner).push(number);
                 }
             }
         });
-        Ok(Self {
-            url: url.to_owned(),
-            acknowledged,
-            task,
-        })
+        Ok(Self { url: url.to_owned(), acknowledged, task })
     }
 
     fn written(&self) -> Vec<u64> {
-        self.acknowledged
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Waits until so many more have been acknowledged.
     pub(crate) async fn wait_for_writes(&self, more: usize) -> Result<()> {
         let before = self.written().len();
-        eventually("the database takes writes", || async {
-            (self.written().len() >= before + more).then_some(())
-        })
-        .await
+        eventually("the database takes writes", || async { (self.written().len() >= before + more).then_some(()) })
+            .await
     }
 
     /// Ends, and sees that everything is there that was acknowledged.
@@ -109,10 +88,7 @@ impl Writer {
         let url = self.url.clone();
         let (written, count) = self.stop();
         let found = eventually("the database answers", || query(&url, &count)).await?;
-        ensure!(
-            found == written.to_string(),
-            "{found} of {written} are there"
-        );
+        ensure!(found == written.to_string(), "{found} of {written} are there");
         println!("{found} writes are there");
         Ok(())
     }
@@ -122,10 +98,7 @@ impl Writer {
         self.task.abort();
         let written = self.written();
         let numbers: Vec<String> = written.iter().map(ToString::to_string).collect();
-        let count = format!(
-            "SELECT count(*) FROM writes WHERE number IN ({})",
-            numbers.join(",")
-        );
+        let count = format!("SELECT count(*) FROM writes WHERE number IN ({})", numbers.join(","));
         (written.len(), count)
     }
 }

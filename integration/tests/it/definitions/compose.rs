@@ -36,8 +36,7 @@ const COMPOSE: &str = "services:
     volumes: ['db:/data']
 ";
 
-const WORKER: &str =
-    "  worker: {image: 'busybox:1', init: true, env_file: worker.env, command: sleep 1000}\n";
+const WORKER: &str = "  worker: {image: 'busybox:1', init: true, env_file: worker.env, command: sleep 1000}\n";
 
 /// Serves the state of the application at `/cgi-bin/state`.
 const SERVE: &str = r#"mkdir -p /www/cgi-bin
@@ -56,31 +55,12 @@ exec httpd -f -p 80 -h /www
 async fn application_with_every_feature_is_operated_as_a_compose_file() -> Result<()> {
     let (dev, registry) = crate::images::cluster().await?;
     for version in ["15", "16"] {
-        registry
-            .push(
-                &format!("acme/db:{version}"),
-                &format!("{DATABASE}ENV VERSION={version}\n"),
-            )
-            .await?;
+        registry.push(&format!("acme/db:{version}"), &format!("{DATABASE}ENV VERSION={version}\n")).await?;
     }
-    let (receivers, forge) = (
-        Receivers::start("127.0.0.1").await?,
-        Forge::start(&dev).await?,
-    );
-    let http = reqwest::Client::builder()
-        .no_proxy()
-        .timeout(default_timeout())
-        .build()?;
-    let shop = Driver {
-        dev: &dev,
-        interface: Interface::Cli,
-        workspace: "default",
-        http: &http,
-    };
-    let live = Driver {
-        workspace: "live",
-        ..shop
-    };
+    let (receivers, forge) = (Receivers::start("127.0.0.1").await?, Forge::start(&dev).await?);
+    let http = reqwest::Client::builder().no_proxy().timeout(default_timeout()).build()?;
+    let shop = Driver { dev: &dev, interface: Interface::Cli, workspace: "default", http: &http };
+    let live = Driver { workspace: "live", ..shop };
     let project = forge.work_tree();
 
     create(&shop, &project).await?;
@@ -102,34 +82,17 @@ async fn deploy(shop: &Driver<'_>, project: &Path, files: &[(&str, &str)]) -> Re
     for (path, text) in files {
         fs::write(project.join(path), text)?;
     }
-    pm(
-        shop,
-        &format!("deploy {} --compose --name shop", project.display()),
-    )
-    .await
+    pm(shop, &format!("deploy {} --compose --name shop", project.display())).await
 }
 
 /// The values of these keys in the application's state.
-async fn state<const N: usize>(
-    shop: &Driver<'_>,
-    host: &str,
-    keys: [&str; N],
-) -> Result<[Value; N]> {
+async fn state<const N: usize>(shop: &Driver<'_>, host: &str, keys: [&str; N]) -> Result<[Value; N]> {
     let state = visit(shop, host, "/cgi-bin/state").await?;
     Ok(keys.map(|key| state[key].clone()))
 }
 
 async fn variable(shop: &Driver<'_>, of: &str, name: &str) -> Result<String> {
-    let run = [
-        "run",
-        "shop",
-        "--type",
-        of,
-        "--",
-        "sh",
-        "-c",
-        &format!("printf %s ${name}"),
-    ];
+    let run = ["run", "shop", "--type", of, "--", "sh", "-c", &format!("printf %s ${name}")];
     Ok(shop.dev.pm(&run).await?.success()?.stdout)
 }
 
@@ -139,31 +102,20 @@ async fn create(shop: &Driver<'_>, project: &Path) -> Result<()> {
     let files = [
         ("compose.yaml", COMPOSE),
         (".gitignore", ".env\n"),
-        (
-            ".env",
-            "DB_VERSION=15\nTOKEN=hidden-first\nOPTIONS=--signups open\n",
-        ),
+        (".env", "DB_VERSION=15\nTOKEN=hidden-first\nOPTIONS=--signups open\n"),
         ("site/serve.sh", SERVE),
         ("site/code.txt", "one"),
         ("uploads/photo", "photo"),
     ];
     deploy(shop, project, &files).await?;
-    pm(
-        shop,
-        "run shop --type web -- wget -qO- http://db:8123/cgi-bin/order?42",
-    )
-    .await
-    .map(drop)
+    pm(shop, "run shop --type web -- wget -qO- http://db:8123/cgi-bin/order?42").await.map(drop)
 }
 
 async fn deploy_again(shop: &Driver<'_>, project: &Path) -> Result<()> {
     let database = pid(shop, "db").await?;
     let files = [
         ("compose.yaml", &*format!("{COMPOSE}{WORKER}")),
-        (
-            ".env",
-            "DB_VERSION=15\nTOKEN=hidden-second\nOPTIONS=--signups open\n",
-        ),
+        (".env", "DB_VERSION=15\nTOKEN=hidden-second\nOPTIONS=--signups open\n"),
         ("worker.env", "QUEUE=mail\n"),
         ("site/code.txt", "two"),
         ("uploads/photo", "another photo"),
@@ -171,47 +123,26 @@ async fn deploy_again(shop: &Driver<'_>, project: &Path) -> Result<()> {
 
     let output = deploy(shop, project, &files).await?;
 
-    assert!(
-        output.contains("warning: the changes to `uploads/photo` are not deployed"),
-        "{output}"
-    );
+    assert!(output.contains("warning: the changes to `uploads/photo` are not deployed"), "{output}");
     assert!(!output.contains("hidden"), "{output}");
     let values = state(shop, DOMAIN, ["code", "token", "options", "order", "kept"]).await?;
-    assert_eq!(
-        values,
-        ["two", "hidden-second", "2 --signups open", "42", "photo"]
-    );
+    assert_eq!(values, ["two", "hidden-second", "2 --signups open", "42", "photo"]);
     assert_eq!(variable(shop, "worker", "QUEUE").await?, "mail");
     assert_eq!(pid(shop, "db").await?, database);
     Ok(())
 }
 
 async fn change_settings_and_roll_back(shop: &Driver<'_>) -> Result<()> {
-    let set = [
-        "env",
-        "set",
-        "shop",
-        "OPTIONS=--signups closed -v",
-        "DB_VERSION=16",
-    ];
+    let set = ["env", "set", "shop", "OPTIONS=--signups closed -v", "DB_VERSION=16"];
 
     let output = shop.dev.pm(&set).await?.success()?.stderr;
 
-    assert!(
-        output.contains("acme/db:16") && !output.contains("no type uses"),
-        "{output}"
-    );
-    assert_eq!(
-        state(shop, DOMAIN, ["options", "order"]).await?,
-        ["3 --signups closed -v", "42"]
-    );
+    assert!(output.contains("acme/db:16") && !output.contains("no type uses"), "{output}");
+    assert_eq!(state(shop, DOMAIN, ["options", "order"]).await?, ["3 --signups closed -v", "42"]);
     assert_eq!(variable(shop, "db", "VERSION").await?, "16");
 
     pm(shop, "rollback shop").await?;
-    assert_eq!(
-        state(shop, DOMAIN, ["options", "order"]).await?,
-        ["2 --signups open", "42"]
-    );
+    assert_eq!(state(shop, DOMAIN, ["options", "order"]).await?, ["2 --signups open", "42"]);
     Ok(())
 }
 
@@ -219,21 +150,10 @@ async fn change_settings_and_roll_back(shop: &Driver<'_>) -> Result<()> {
 async fn preview(shop: &Driver<'_>, forge: &Forge) -> Result<()> {
     forge.push("main", "the shop").await?;
 
-    preview_with_data(
-        shop.dev,
-        forge,
-        "wget -qO- http://db:8123/cgi-bin/order?scrubbed",
-    )
-    .await?;
+    preview_with_data(shop.dev, forge, "wget -qO- http://db:8123/cgi-bin/order?scrubbed").await?;
 
-    assert_eq!(
-        state(shop, PREVIEW, ["order", "kept"]).await?,
-        ["scrubbed", "photo"]
-    );
-    assert_eq!(
-        state(shop, DOMAIN, ["order", "token"]).await?,
-        ["42", "hidden-second"]
-    );
+    assert_eq!(state(shop, PREVIEW, ["order", "kept"]).await?, ["scrubbed", "photo"]);
+    assert_eq!(state(shop, DOMAIN, ["order", "token"]).await?, ["42", "hidden-second"]);
     assert_eq!(variable(shop, "db", "VERSION").await?, "15");
     end_previews(shop).await
 }
@@ -250,12 +170,7 @@ async fn stop_apply_publish_and_undelete(shop: &Driver<'_>, live: &Driver<'_>) -
     assert_eq!(shop.view().await?.current, release);
 
     pm_line(shop.dev, "workspace create live").await?;
-    let expected = [
-        json!("two"),
-        json!("hidden-second"),
-        json!("42"),
-        json!("photo"),
-    ];
+    let expected = [json!("two"), json!("hidden-second"), json!("42"), json!("photo")];
     let keys = ["code", "token", "order", "kept"];
     pm(shop, "app publish shop --to live --yes").await?;
     assert_eq!(live.export().await?, export);

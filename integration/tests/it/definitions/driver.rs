@@ -42,18 +42,12 @@ impl Driver<'_> {
 
     pub(super) async fn set_variable(&self, arguments: &str, change: Value) -> Result<String> {
         let body = json!({"workspace": self.workspace, "application": "shop", "changes": [change]});
-        self.run(
-            &format!("env set shop {arguments}"),
-            "POST /v1/settings",
-            body,
-        )
-        .await
+        self.run(&format!("env set shop {arguments}"), "POST /v1/settings", body).await
     }
 
     pub(super) async fn set_token(&self, value: &str) -> Result<String> {
         let change = json!({"name": "TOKEN", "value": value, "is_secret": true});
-        self.set_variable(&format!("TOKEN <<< {value}"), change)
-            .await
+        self.set_variable(&format!("TOKEN <<< {value}"), change).await
     }
 
     pub(super) async fn add_cron(&self, name: &str) -> Result<String> {
@@ -93,28 +87,21 @@ impl Driver<'_> {
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         fs::write(&file, bytes)?;
         let document: Value = serde_json::from_str(export).unwrap_or_default();
-        let body =
-            json!({"workspace": self.workspace, "document": document, "prune": flags == "--prune"});
+        let body = json!({"workspace": self.workspace, "document": document, "prune": flags == "--prune"});
         let line = format!("app apply {} {flags}", file.display());
         self.run(&line, "POST /v1/definitions", body).await
     }
 
     pub(super) async fn view(&self) -> Result<ApplicationView> {
-        let request = format!(
-            "GET /v1/applications?workspace={}&name=shop",
-            self.workspace
-        );
+        let request = format!("GET /v1/applications?workspace={}&name=shop", self.workspace);
         let mut views: Vec<ApplicationView> = self.request(&request)?.send().await?.json().await?;
         views.pop().context("the application exists")
     }
 
     fn request(&self, line: &str) -> Result<RequestBuilder> {
         let (method, path) = line.split_once(' ').context("it has a method")?;
-        let secrets: Value =
-            serde_json::from_slice(&fs::read(self.dev.data().join("secrets.json"))?)?;
-        let token = secrets["administrator_token"]
-            .as_str()
-            .context("the test cluster has a token")?;
+        let secrets: Value = serde_json::from_slice(&fs::read(self.dev.data().join("secrets.json"))?)?;
+        let token = secrets["administrator_token"].as_str().context("the test cluster has a token")?;
         let url = format!("{}{path}", self.dev.api()?);
         Ok(self.http.request(method.parse()?, url).bearer_auth(token))
     }
@@ -132,8 +119,7 @@ impl Driver<'_> {
         let response = request.send().await?;
         let (status, text) = (response.status(), response.text().await?);
         ensure!(status.is_success(), "{line}: {status}: {text}");
-        self.wait_for_jobs(&serde_json::from_str(&text).unwrap_or_default())
-            .await?;
+        self.wait_for_jobs(&serde_json::from_str(&text).unwrap_or_default()).await?;
         Ok(text)
     }
 

@@ -31,20 +31,9 @@ async fn operate(interface: Interface) -> Result<()> {
     let receivers = Receivers::start("127.0.0.1").await?;
     let dev = DevProcess::start().await?;
     server.offer(&dev, POSTGRES, "admin").await?;
-    let http = reqwest::Client::builder()
-        .no_proxy()
-        .timeout(default_timeout())
-        .build()?;
-    let shop = Driver {
-        dev: &dev,
-        interface,
-        workspace: "default",
-        http: &http,
-    };
-    let live = Driver {
-        workspace: "live",
-        ..shop
-    };
+    let http = reqwest::Client::builder().no_proxy().timeout(default_timeout()).build()?;
+    let shop = Driver { dev: &dev, interface, workspace: "default", http: &http };
+    let live = Driver { workspace: "live", ..shop };
     let source = create(&shop).await?;
     add_rules_and_receivers(&shop, &receivers).await?;
 
@@ -77,24 +66,16 @@ async fn create(shop: &Driver<'_>) -> Result<TestApp> {
     source.file("code.txt", "one")?;
     shop.set_token("hidden-first").await?;
     let reference = json!({"name": "ORDERS", "value": REFERENCE});
-    shop.set_variable(&format!("ORDERS={REFERENCE}"), reference)
-        .await?;
+    shop.set_variable(&format!("ORDERS={REFERENCE}"), reference).await?;
     shop.deploy(&source).await?;
     Ok(source)
 }
 
-pub(super) async fn add_rules_and_receivers(
-    shop: &Driver<'_>,
-    receivers: &Receivers,
-) -> Result<()> {
+pub(super) async fn add_rules_and_receivers(shop: &Driver<'_>, receivers: &Receivers) -> Result<()> {
     let (id, url) = (shop.view().await?.id, format!("{}/hidden", receivers.http));
     let add_domain = format!("PUT /v1/SHOP/domains/{DOMAIN}");
     for (line, request, body) in [
-        (
-            format!("domain add shop {DOMAIN}"),
-            add_domain.as_str(),
-            json!({}),
-        ),
+        (format!("domain add shop {DOMAIN}"), add_domain.as_str(), json!({})),
         (
             format!("access password shop customer <<< {PASSWORD}"),
             "POST /v1/SHOP/rules",
@@ -105,11 +86,7 @@ pub(super) async fn add_rules_and_receivers(
             "POST /v1/SHOP/rules",
             json!({"rule": "error_page", "statuses": [503], "page": "<h1>Sorry</h1>"}),
         ),
-        (
-            format!("log-drain add shop <<< {url}"),
-            "POST /v1/SHOP/log-drains",
-            json!({"url": url}),
-        ),
+        (format!("log-drain add shop <<< {url}"), "POST /v1/SHOP/log-drains", json!({"url": url})),
         (
             format!("notify add webhook --app shop <<< {url}"),
             "POST /v1/channels",
@@ -126,11 +103,7 @@ pub(super) async fn visit(shop: &Driver<'_>, host: &str, path: &str) -> Result<V
     let url = format!("http://{}{path}", shop.dev.router()?);
     eventually(&format!("{host}{path} answers"), || async {
         let request = shop.http.get(&url).header("host", host);
-        let response = request
-            .basic_auth("customer", Some(PASSWORD))
-            .send()
-            .await
-            .ok()?;
+        let response = request.basic_auth("customer", Some(PASSWORD)).send().await.ok()?;
         response.error_for_status().ok()?.json::<Value>().await.ok()
     })
     .await
@@ -141,10 +114,7 @@ pub(super) async fn pid(shop: &Driver<'_>, name: &str) -> Result<u32> {
     eventually(&format!("`{name}` runs"), || async {
         let view = shop.view().await.ok()?;
         let current = view.versions.iter().find(|one| one.is_current)?;
-        let of = current
-            .instance_types
-            .iter()
-            .find(|one| one.name.as_str() == name)?;
+        let of = current.instance_types.iter().find(|one| one.name.as_str() == name)?;
         of.instances.first()?.pid.filter(|pid| is_alive(*pid))
     })
     .await
@@ -153,19 +123,12 @@ pub(super) async fn pid(shop: &Driver<'_>, name: &str) -> Result<u32> {
 async fn override_and_restart_one_type(shop: &Driver<'_>) -> Result<()> {
     let before = shop.export().await?;
     let health = json!({"values": {"health": "/up"}});
-    let output = shop
-        .run(
-            "set shop health=/up --dry-run",
-            "POST /v1-dry-run/SHOP/overrides",
-            health.clone(),
-        )
-        .await?;
+    let output = shop.run("set shop health=/up --dry-run", "POST /v1-dry-run/SHOP/overrides", health.clone()).await?;
     assert!(output.contains("override `web/health`: /up"), "{output}");
     assert_eq!(shop.export().await?, before);
     assert_eq!(shop.view().await?.versions.len(), 1);
 
-    shop.run("set shop health=/up", "POST /v1/SHOP/overrides", health)
-        .await?;
+    shop.run("set shop health=/up", "POST /v1/SHOP/overrides", health).await?;
     assert_eq!(visit(shop, DOMAIN, "/state").await?["is_probed"], true);
 
     let (web, worker) = (pid(shop, "web").await?, pid(shop, "worker").await?);
@@ -182,21 +145,14 @@ async fn roll_back(shop: &Driver<'_>, source: &TestApp) -> Result<()> {
     shop.deploy(source).await?;
     shop.set_token("hidden-second").await?;
 
-    let output = shop
-        .run("rollback shop", "POST /v1/SHOP/rollback", Value::Null)
-        .await?;
+    let output = shop.run("rollback shop", "POST /v1/SHOP/rollback", Value::Null).await?;
     assert!(output.contains("the secret `TOKEN` gets back"), "{output}");
     assert!(!output.contains("hidden"), "{output}");
     let state = visit(shop, DOMAIN, "/state").await?;
     assert_eq!([&state["code"], &state["token"]], ["two", "hidden-first"]);
 
     shop.set_token("hidden-third").await?;
-    shop.run(
-        "rollback shop --code-only",
-        "POST /v1/SHOP/code-rollback",
-        json!({}),
-    )
-    .await?;
+    shop.run("rollback shop --code-only", "POST /v1/SHOP/code-rollback", json!({})).await?;
     let state = visit(shop, DOMAIN, "/state").await?;
     assert_eq!([&state["code"], &state["token"]], ["one", "hidden-third"]);
     Ok(())
@@ -221,21 +177,17 @@ async fn preview(shop: &Driver<'_>, source: &TestApp) -> Result<()> {
 /// Disconnects the repository, which a published copy would not have.
 pub(super) async fn end_previews(shop: &Driver<'_>) -> Result<()> {
     pm_line(shop.dev, "repository previews shop --no-data").await?;
-    pm_line(shop.dev, "repository disconnect shop")
-        .await
-        .map(drop)
+    pm_line(shop.dev, "repository disconnect shop").await.map(drop)
 }
 
 async fn stop_and_start(shop: &Driver<'_>) -> Result<()> {
     visit(shop, DOMAIN, "/write").await?;
     let (web, worker) = (pid(shop, "web").await?, pid(shop, "worker").await?);
 
-    shop.run("stop shop", "POST /v1/SHOP/stop", Value::Null)
-        .await?;
+    shop.run("stop shop", "POST /v1/SHOP/stop", Value::Null).await?;
     assert!(!is_alive(web) && !is_alive(worker));
 
-    shop.run("start shop", "POST /v1/SHOP/start", Value::Null)
-        .await?;
+    shop.run("start shop", "POST /v1/SHOP/start", Value::Null).await?;
     assert_eq!(visit(shop, DOMAIN, "/state").await?["unkept"], "note");
     Ok(())
 }
@@ -263,26 +215,16 @@ async fn export_and_apply(shop: &Driver<'_>) -> Result<()> {
 async fn publish(shop: &Driver<'_>, live: &Driver<'_>) -> Result<()> {
     let (export, worker) = (shop.export().await?, pid(shop, "worker").await?);
     let workspace = json!({"name": "live", "stub": "live"});
-    shop.run("workspace create live", "POST /v1/workspaces", workspace)
-        .await?;
+    shop.run("workspace create live", "POST /v1/workspaces", workspace).await?;
 
     let line = "app publish shop --to live --yes --detach --format json";
-    shop.run(
-        line,
-        "POST /v1/SHOP/publications",
-        json!({"workspace": "live"}),
-    )
-    .await?;
+    shop.run(line, "POST /v1/SHOP/publications", json!({"workspace": "live"})).await?;
 
     check_copy(live, &export).await?;
     let original = visit(shop, &DevProcess::host("shop"), "/state").await?;
     assert_eq!([&original["order"], &original["unkept"]], ["42", "note"]);
     assert!(!is_alive(worker));
-    let stopped = shop
-        .view()
-        .await?
-        .stopped
-        .context("the original is partly stopped")?;
+    let stopped = shop.view().await?.stopped.context("the original is partly stopped")?;
     assert_eq!(stopped.describe(), "workers and crons stopped");
     Ok(())
 }
@@ -290,15 +232,9 @@ async fn publish(shop: &Driver<'_>, live: &Driver<'_>) -> Result<()> {
 async fn delete_and_undelete(live: &Driver<'_>) -> Result<()> {
     let export = live.export().await?;
 
-    live.run("app delete shop --yes", "DELETE /v1/SHOP", Value::Null)
-        .await?;
+    live.run("app delete shop --yes", "DELETE /v1/SHOP", Value::Null).await?;
     assert_eq!(live.dev.get(DOMAIN, "/").await?.status, 404);
-    live.run(
-        "app undelete shop",
-        "POST /v1/workspaces/live/undelete",
-        json!({"application": "shop"}),
-    )
-    .await?;
+    live.run("app undelete shop", "POST /v1/workspaces/live/undelete", json!({"application": "shop"})).await?;
 
     check_copy(live, &export).await
 }

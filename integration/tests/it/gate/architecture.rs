@@ -19,25 +19,16 @@ const EDGES: &[(&str, &[&str])] = &[
     ("host", &[]),
     ("version", &[]),
     ("testing", &["host"]),
-    (
-        "workspace-features",
-        &["agent", "project", "service-tools", "testing"],
-    ),
+    ("workspace-features", &["agent", "project", "service-tools", "testing"]),
     ("smoke", &["integration"]),
     ("logs", &["common", "host"]),
     ("package", &["common", "host"]),
     ("project", &["common"]),
     ("pacemaker-core", &["common"]),
-    (
-        "pacemaker-raft",
-        &["common", "host", "node", "pacemaker-core"],
-    ),
+    ("pacemaker-raft", &["common", "host", "node", "pacemaker-core"]),
     ("node", &["common", "host"]),
     ("pacemaker-client", &["common", "host", "node"]),
-    (
-        "pacemaker-console",
-        &["common", "host", "node", "pacemaker-client"],
-    ),
+    ("pacemaker-console", &["common", "host", "node", "pacemaker-client"]),
     (
         "pacemaker",
         &[
@@ -51,49 +42,12 @@ const EDGES: &[(&str, &[&str])] = &[
             "pacemaker-raft",
         ],
     ),
-    (
-        "heart",
-        &[
-            "common",
-            "host",
-            "logs",
-            "package",
-            "node",
-            "pacemaker-client",
-            "static-site",
-        ],
-    ),
+    ("heart", &["common", "host", "logs", "package", "node", "pacemaker-client", "static-site"]),
     ("service-tools", &["common", "host"]),
     ("static-site", &["common", "host"]),
-    (
-        "router",
-        &["common", "host", "logs", "node", "pacemaker-client"],
-    ),
-    (
-        "agent",
-        &[
-            "common",
-            "heart",
-            "host",
-            "pacemaker",
-            "node",
-            "pacemaker-client",
-            "router",
-            "version",
-        ],
-    ),
-    (
-        "client",
-        &[
-            "common",
-            "host",
-            "node",
-            "package",
-            "pacemaker-client",
-            "project",
-            "version",
-        ],
-    ),
+    ("router", &["common", "host", "logs", "node", "pacemaker-client"]),
+    ("agent", &["common", "heart", "host", "pacemaker", "node", "pacemaker-client", "router", "version"]),
+    ("client", &["common", "host", "node", "package", "pacemaker-client", "project", "version"]),
     (
         "paasmaker",
         &[
@@ -109,19 +63,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "static-site",
         ],
     ),
-    (
-        "integration",
-        &[
-            "common",
-            "heart",
-            "host",
-            "pacemaker",
-            "node",
-            "pacemaker-client",
-            "router",
-            "testing",
-        ],
-    ),
+    ("integration", &["common", "heart", "host", "pacemaker", "node", "pacemaker-client", "router", "testing"]),
 ];
 
 /// The crates that decide: no clock, no randomness, no IO, no async.
@@ -196,9 +138,7 @@ const FOLDERS_WITH_CYCLES: &[&str] = &[
 ];
 
 fn root() -> PathBuf {
-    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
-        .canonicalize()
-        .unwrap()
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).canonicalize().unwrap()
 }
 
 /// What `cargo metadata` says about the crates of this workspace.
@@ -251,17 +191,10 @@ impl Source {
     fn uses(&self, name: &str) -> bool {
         let path = format!("{name}::");
         let is_part = |character: char| character.is_alphanumeric() || character == '_';
-        self.text
-            .lines()
-            .map(str::trim_start)
-            .filter(|line| !line.starts_with("//"))
-            .any(|line| {
-                line.strip_prefix("use ")
-                    .is_some_and(|used| used.split(|c| !is_part(c)).next() == Some(name))
-                    || line
-                        .match_indices(&path)
-                        .any(|(start, _)| !line.get(..start).unwrap().ends_with(is_part))
-            })
+        self.text.lines().map(str::trim_start).filter(|line| !line.starts_with("//")).any(|line| {
+            line.strip_prefix("use ").is_some_and(|used| used.split(|c| !is_part(c)).next() == Some(name))
+                || line.match_indices(&path).any(|(start, _)| !line.get(..start).unwrap().ends_with(is_part))
+        })
     }
 
     /// Its text without comments and tests.
@@ -291,12 +224,7 @@ fn sources() -> Vec<Source> {
     files
         .into_iter()
         .map(|file| Source {
-            path: file
-                .strip_prefix(&root)
-                .unwrap()
-                .to_str()
-                .unwrap()
-                .to_owned(),
+            path: file.strip_prefix(&root).unwrap().to_str().unwrap().to_owned(),
             text: fs::read_to_string(&file).unwrap(),
         })
         .collect()
@@ -314,18 +242,12 @@ fn collect(path: &Path, files: &mut BTreeSet<PathBuf>) {
 
 /// The paths of the files that break a rule.
 fn violations(sources: &[Source], violates: impl Fn(&Source) -> bool) -> Vec<&str> {
-    sources
-        .iter()
-        .filter(|source| violates(source))
-        .map(|source| source.path.as_str())
-        .collect()
+    sources.iter().filter(|source| violates(source)).map(|source| source.path.as_str()).collect()
 }
 
 /// True when a rule about the crate `word` has something to look at; one over no files would hold.
 fn found_in_pacemaker(sources: &[Source], word: &str) -> bool {
-    sources
-        .iter()
-        .any(|source| source.path.starts_with("pacemaker/") && source.uses(word))
+    sources.iter().any(|source| source.path.starts_with("pacemaker/") && source.uses(word))
 }
 
 /// The module of a path such as `proxy/backends.rs` or `http::headers::Names`.
@@ -341,10 +263,7 @@ fn module<'a>(mut path: impl Iterator<Item = &'a str>, folders: &[&str]) -> Stri
 /// The modules below `directory` that only list others. Those count one by one.
 fn folders<'a>(sources: &'a [Source], directory: &str) -> Vec<&'a str> {
     let is_list = |source: &&Source| {
-        source
-            .text
-            .lines()
-            .all(|line| line.is_empty() || line.starts_with("//") || line.contains("mod "))
+        source.text.lines().all(|line| line.is_empty() || line.starts_with("//") || line.contains("mod "))
     };
     sources
         .iter()
@@ -357,17 +276,13 @@ fn folders<'a>(sources: &'a [Source], directory: &str) -> Vec<&'a str> {
 fn paths<'a>(code: &'a str, here: &[&'a str]) -> Vec<Vec<&'a str>> {
     let is_path = |letter: char| letter.is_alphanumeric() || "_:".contains(letter);
     let mut found = Vec::new();
-    let starts = code
-        .match_indices("crate::")
-        .chain(code.match_indices("super::"));
+    let starts = code.match_indices("crate::").chain(code.match_indices("super::"));
     for (before, text) in starts.map(|(start, _)| code.split_at(start)) {
         if before.ends_with(is_path) {
             continue;
         }
         let (path, rest) = text.split_at(text.find(|letter| !is_path(letter)).unwrap());
-        let list = rest
-            .strip_prefix('{')
-            .and_then(|rest| rest.split('}').next());
+        let list = rest.strip_prefix('{').and_then(|rest| rest.split('}').next());
         for item in list.unwrap_or_default().split(',') {
             let mut resolved = here.to_vec();
             for part in path.split("::").chain(item.trim().split("::")) {
@@ -388,11 +303,7 @@ fn paths<'a>(code: &'a str, here: &[&'a str]) -> Vec<Vec<&'a str>> {
 
 /// The modules that each module below `directory` names. All of a module's files count as one, without their tests.
 /// A module may use its own folder.
-fn imports(
-    sources: &[Source],
-    directory: &str,
-    folders: &[&str],
-) -> BTreeMap<String, BTreeSet<String>> {
+fn imports(sources: &[Source], directory: &str, folders: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
     let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
     for source in sources {
         let Some(path) = source.path.strip_prefix(directory) else {
@@ -404,13 +315,8 @@ fn imports(
         let here: Vec<&str> = path.trim_end_matches(".rs").split('/').collect();
         let own = module(here.iter().copied(), folders);
         let code = source.code();
-        let imported = paths(&code, &here)
-            .into_iter()
-            .map(|path| module(path.into_iter(), folders));
-        imports
-            .entry(own.clone())
-            .or_default()
-            .extend(imported.filter(|name| *name != own && name != here[0]));
+        let imported = paths(&code, &here).into_iter().map(|path| module(path.into_iter(), folders));
+        imports.entry(own.clone()).or_default().extend(imported.filter(|name| *name != own && name != here[0]));
     }
     imports
 }
@@ -430,35 +336,18 @@ fn keep_cycles(graph: &mut BTreeMap<String, BTreeSet<String>>) {
 }
 
 /// For each folder below `directory`, the imports between its modules.
-fn imports_inside_folders(
-    sources: &[Source],
-    directory: &str,
-) -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
+fn imports_inside_folders(sources: &[Source], directory: &str) -> BTreeMap<String, BTreeMap<String, BTreeSet<String>>> {
     let mut folders = BTreeMap::<String, BTreeMap<String, BTreeSet<String>>>::new();
-    for source in sources
-        .iter()
-        .filter(|source| !source.path.ends_with("tests.rs"))
-    {
+    for source in sources.iter().filter(|source| !source.path.ends_with("tests.rs")) {
         let Some(path) = source.path.strip_prefix(directory) else {
             continue;
         };
-        let (here, code): (Vec<&str>, _) = (
-            path.trim_end_matches(".rs").split('/').collect(),
-            source.code(),
-        );
+        let (here, code): (Vec<&str>, _) = (path.trim_end_matches(".rs").split('/').collect(), source.code());
         for target in paths(&code, &here) {
-            let depth = here
-                .iter()
-                .zip(&target)
-                .position(|(own, other)| own != other);
+            let depth = here.iter().zip(&target).position(|(own, other)| own != other);
             if let Some(depth @ 1..) = depth {
-                let folder = folders
-                    .entry(format!("{directory}{}", here[..depth].join("/")))
-                    .or_default();
-                folder
-                    .entry(here[depth].to_owned())
-                    .or_default()
-                    .insert(target[depth].to_owned());
+                let folder = folders.entry(format!("{directory}{}", here[..depth].join("/"))).or_default();
+                folder.entry(here[depth].to_owned()).or_default().insert(target[depth].to_owned());
             }
         }
     }
@@ -478,10 +367,8 @@ fn crates_use_only_allowed_dependencies() {
             .find(|(known, _)| *known == name)
             .unwrap_or_else(|| panic!("the crate {name} is not in the list of edges"));
         let imported = names(&package, |one| one.name != "testing" || one.kind.is_none());
-        let refused: Vec<&String> = imported
-            .intersection(&ours)
-            .filter(|imported| !allowed.contains(&imported.as_str()))
-            .collect();
+        let refused: Vec<&String> =
+            imported.intersection(&ours).filter(|imported| !allowed.contains(&imported.as_str())).collect();
         assert!(refused.is_empty(), "{name} must not import {refused:?}");
     }
 }
@@ -500,19 +387,14 @@ fn client_depends_on_no_role_even_indirectly() {
         }
     }
 
-    assert_eq!(
-        Vec::from_iter(reached).join(" "),
-        "client common host node pacemaker-client package project version"
-    );
+    assert_eq!(Vec::from_iter(reached).join(" "), "client common host node pacemaker-client package project version");
 }
 
 #[test]
 fn only_the_listed_files_choose_code_by_the_system() {
     let sources = sources();
 
-    let found = violations(&sources, |source| {
-        source.path.contains("/src/") && source.code().contains("target_os")
-    });
+    let found = violations(&sources, |source| source.path.contains("/src/") && source.code().contains("target_os"));
 
     assert_eq!(
         found,
@@ -534,17 +416,10 @@ fn pure_crates_list_no_runtime_no_clock_and_no_randomness() {
     let packages = packages();
 
     for name in PURE {
-        let package = packages
-            .iter()
-            .find(|package| package.name == name)
-            .unwrap();
-        let listed = names(package, |dependency| {
-            dependency.kind.as_deref() != Some("dev")
-        });
-        let impure: Vec<&String> = listed
-            .iter()
-            .filter(|listed| IMPURE.iter().any(|impure| listed.starts_with(impure)))
-            .collect();
+        let package = packages.iter().find(|package| package.name == name).unwrap();
+        let listed = names(package, |dependency| dependency.kind.as_deref() != Some("dev"));
+        let impure: Vec<&String> =
+            listed.iter().filter(|listed| IMPURE.iter().any(|impure| listed.starts_with(impure))).collect();
         assert!(impure.is_empty(), "{name} must not list {impure:?}");
     }
 }
@@ -569,8 +444,7 @@ fn openraft_is_named_only_by_the_raft_modules() {
     assert!(found_in_pacemaker(&sources, "openraft"));
 
     let breaking = violations(&sources, |source| {
-        !source.path.starts_with("pacemaker/raft/")
-            && (source.uses("openraft") || source.uses("openraft_rt"))
+        !source.path.starts_with("pacemaker/raft/") && (source.uses("openraft") || source.uses("openraft_rt"))
     });
 
     assert_eq!(breaking, NONE);
@@ -605,8 +479,7 @@ fn modules_have_no_import_cycles() {
         folders.extend(ROUTER_FOLDERS.iter().filter(|_| name == "router"));
         let mut remaining = imports(&sources, &directory, &folders);
         assert!(
-            !remaining.is_empty()
-                || ["smoke", "version", "workspace-features"].contains(&name.as_str()),
+            !remaining.is_empty() || ["smoke", "version", "workspace-features"].contains(&name.as_str()),
             "{name} has no modules"
         );
         keep_cycles(&mut remaining);
@@ -629,11 +502,7 @@ fn modules_inside_folders_have_no_import_cycles() {
         !graph.is_empty()
     });
 
-    assert_eq!(
-        Vec::from_iter(found.keys()),
-        FOLDERS_WITH_CYCLES,
-        "{found:#?}"
-    );
+    assert_eq!(Vec::from_iter(found.keys()), FOLDERS_WITH_CYCLES, "{found:#?}");
 }
 
 #[test]
@@ -649,10 +518,7 @@ fn every_file_starts_with_a_module_comment() {
 fn no_module_is_named_mod_rs() {
     let sources = sources();
 
-    assert_eq!(
-        violations(&sources, |source| source.file_name() == "mod.rs"),
-        NONE
-    );
+    assert_eq!(violations(&sources, |source| source.file_name() == "mod.rs"), NONE);
 }
 
 #[test]
@@ -672,10 +538,7 @@ fn pure_crates_repeat_the_root_clippy_settings() {
     let root = root();
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap();
     let lines = |text: &str| -> BTreeSet<String> {
-        text.lines()
-            .filter(|line| !line.starts_with('#') && !line.is_empty())
-            .map(str::to_owned)
-            .collect()
+        text.lines().filter(|line| !line.starts_with('#') && !line.is_empty()).map(str::to_owned).collect()
     };
     let root_lines = lines(&read("clippy.toml"));
     let common_lines = lines(&read("common/clippy.toml"));
@@ -684,18 +547,8 @@ fn pure_crates_repeat_the_root_clippy_settings() {
 
     assert!(missing.is_empty(), "common/clippy.toml lacks {missing:?}");
     assert_eq!(lines(&read("pacemaker/core/clippy.toml")), common_lines);
-    for banned in [
-        "std::collections::HashMap",
-        "std::time::Instant",
-        "std::fs::File",
-        "std::env::var",
-    ] {
-        assert!(
-            common_lines
-                .iter()
-                .any(|line| line.contains(&format!("\"{banned}\""))),
-            "{banned}"
-        );
+    for banned in ["std::collections::HashMap", "std::time::Instant", "std::fs::File", "std::env::var"] {
+        assert!(common_lines.iter().any(|line| line.contains(&format!("\"{banned}\""))), "{banned}");
     }
 }
 
@@ -714,8 +567,5 @@ fn other_crates_have_no_clippy_file_of_their_own() {
     }
 
     found.retain(|name, exists| *exists && !PURE.contains(&name.as_str()));
-    assert!(
-        found.is_empty(),
-        "a crate's clippy.toml replaces the root's: {found:?}"
-    );
+    assert!(found.is_empty(), "a crate's clippy.toml replaces the root's: {found:?}");
 }

@@ -8,9 +8,7 @@ use serde_json::Value;
 
 #[tokio::test]
 async fn every_released_verb_and_flag_is_still_there() -> Result<()> {
-    let texts = Released::ALL
-        .iter()
-        .map(|released| released.text("cli.txt"));
+    let texts = Released::ALL.iter().map(|released| released.text("cli.txt"));
     let text = texts.collect::<Result<String, _>>()?;
     let mut flags: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     // The others say what comes after the flags.

@@ -26,8 +26,7 @@ fn c_is_skipped() { note("c"); eprintln!("SKIPPED: needs tea") }
 "#;
 
 fn write_crate(directory: &Path) -> Result<()> {
-    let manifest =
-        "[package]\nname = 'sample'\nedition = '2024'\n[lib]\npath = 'lib.rs'\n[workspace]\n";
+    let manifest = "[package]\nname = 'sample'\nedition = '2024'\n[lib]\npath = 'lib.rs'\n[workspace]\n";
     let settings = "[profile.default.junit]\npath = 'junit.xml'\nstore-success-output = true\n";
     fs::create_dir(directory.join(".config"))?;
     fs::write(directory.join(".config/nextest.toml"), settings)?;
@@ -38,16 +37,11 @@ fn write_crate(directory: &Path) -> Result<()> {
 fn parts(directory: &Path, choice: &str) -> Command {
     let mut command = Command::new("python3");
     command.args(["-B", PARTS, "target/nextest/default", choice, "--"]);
-    command
-        .current_dir(directory)
-        .env("CARGO_TARGET_DIR", directory.join("target"));
+    command.current_dir(directory).env("CARGO_TARGET_DIR", directory.join("target"));
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("NEXTEST")) {
         command.env_remove(name);
     }
-    command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     command
 }
 
@@ -59,10 +53,7 @@ async fn interrupted_run_continues_and_repeats_no_test_that_has_a_result() -> Re
     let runs = || fs::read_to_string(directory.join("runs")).ok();
 
     let first = parts(directory, "new").spawn()?;
-    eventually("the second test runs", async || {
-        runs().filter(|runs| runs.ends_with("b\n"))
-    })
-    .await?;
+    eventually("the second test runs", async || runs().filter(|runs| runs.ends_with("b\n"))).await?;
     let pid = first.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
     kill_process(pid.context("it runs")?, Signal::INT)?;
     let interrupted = PmOutput::from(first.wait_with_output().await?);
@@ -71,26 +62,11 @@ async fn interrupted_run_continues_and_repeats_no_test_that_has_a_result() -> Re
     let continued = PmOutput::from(parts(directory, "continue").output().await?);
 
     for (output, code, counts) in [
-        (
-            &interrupted,
-            1,
-            "0 passed, 1 failed, 0 skipped, 2 without a result\n",
-        ),
-        (
-            &one_part,
-            0,
-            "0 passed, 1 failed, 1 skipped, 1 without a result\n",
-        ),
-        (
-            &continued,
-            1,
-            "1 passed, 1 failed, 1 skipped, 0 without a result\n",
-        ),
+        (&interrupted, 1, "0 passed, 1 failed, 0 skipped, 2 without a result\n"),
+        (&one_part, 0, "0 passed, 1 failed, 1 skipped, 1 without a result\n"),
+        (&continued, 1, "1 passed, 1 failed, 1 skipped, 0 without a result\n"),
     ] {
-        assert!(
-            output.code == Some(code) && output.stdout.ends_with(counts),
-            "{output:?}"
-        );
+        assert!(output.code == Some(code) && output.stdout.ends_with(counts), "{output:?}");
     }
     assert!(continued.stdout.contains("no tea"), "{continued:?}");
     assert_eq!(runs().as_deref(), Some("a\nb\nc\nb\n"));

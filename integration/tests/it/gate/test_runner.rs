@@ -18,27 +18,17 @@ fn libraries(selection: &str) -> BTreeSet<String> {
             .args(["tree", "--frozen", "--prefix=none", "--format={p} {f}"])
             .args(selection.split(' ')),
     );
-    let lines = tree
-        .lines()
-        .filter(|line| !line.is_empty() && !line.contains("(/"));
-    lines
-        .map(|line| line.replace("(*)", "").trim().to_owned())
-        .collect()
+    let lines = tree.lines().filter(|line| !line.is_empty() && !line.contains("(/"));
+    lines.map(|line| line.replace("(*)", "").trim().to_owned()).collect()
 }
 
 #[test]
 fn the_sample_and_the_tests_of_each_crate_share_their_libraries() {
-    let (all, selected) = (
-        libraries("--workspace"),
-        libraries("--package=workspace-features --edges=no-dev"),
-    );
+    let (all, selected) = (libraries("--workspace"), libraries("--package=workspace-features --edges=no-dev"));
 
     let different: Vec<_> = all.symmetric_difference(&selected).collect();
 
-    assert!(
-        different.is_empty(),
-        "update integration/features/Cargo.toml: {different:#?}"
-    );
+    assert!(different.is_empty(), "update integration/features/Cargo.toml: {different:#?}");
 }
 
 #[test]
@@ -46,27 +36,20 @@ fn every_test_that_the_tiers_name_exists() {
     let tiers = std::fs::read_to_string(format!("{REPOSITORY}/.config/nextest.toml")).unwrap();
     let tests = output(Command::new(std::env::current_exe().unwrap()).arg("--list"));
 
-    let names = tiers
-        .split("test(#")
-        .skip(1)
-        .map(|rest| rest.split(['*', ')']).next().unwrap());
-    let missing: Vec<_> = names
-        .filter(|name| !tests.lines().any(|test| test.starts_with(name)))
-        .collect();
+    let names = tiers.split("test(#").skip(1).map(|rest| rest.split(['*', ')']).next().unwrap());
+    let missing: Vec<_> = names.filter(|name| !tests.lines().any(|test| test.starts_with(name))).collect();
 
     assert!(missing.is_empty(), "{missing:#?}");
 }
 
 #[test]
 fn gate_has_a_test_of_each_promise() {
-    let manual =
-        std::fs::read_to_string(format!("{REPOSITORY}/docs/development/testing.md")).unwrap();
+    let manual = std::fs::read_to_string(format!("{REPOSITORY}/docs/development/testing.md")).unwrap();
     let tests = output(Command::new(std::env::current_exe().unwrap()).arg("--list"));
 
     let mut promises = BTreeSet::new();
     for row in manual.lines() {
-        let ["|", promise, "|", name, "|", "gate", ..] = row.split(' ').collect::<Vec<_>>()[..]
-        else {
+        let ["|", promise, "|", name, "|", "gate", ..] = row.split(' ').collect::<Vec<_>>()[..] else {
             continue;
         };
         let listed = format!("gate::{}: test", name.trim_matches('`'));
@@ -88,28 +71,17 @@ fn the_summary_counts_skips_and_explains_retries_and_failures() {
     </testsuite></testsuites>"#;
     std::fs::write(&report, cases).unwrap();
 
-    let summary = output(
-        Command::new("python3")
-            .arg("scripts/test.d/summary.py")
-            .arg(report.path()),
-    );
+    let summary = output(Command::new("python3").arg("scripts/test.d/summary.py").arg(report.path()));
 
     assert!(summary.contains("1  tea: boil water"), "{summary}");
-    assert!(
-        summary.contains("c bad\n      Error: no tea\n\n"),
-        "{summary}"
-    );
+    assert!(summary.contains("c bad\n      Error: no tea\n\n"), "{summary}");
     assert!(summary.contains("c lucky: timed out"), "{summary}");
-    assert!(
-        summary.ends_with("2 passed, 1 failed, 1 skipped\n"),
-        "{summary}"
-    );
+    assert!(summary.ends_with("2 passed, 1 failed, 1 skipped\n"), "{summary}");
 }
 
 /// A2
 #[tokio::test]
-async fn cluster_ends_with_the_thread_of_its_test_even_without_a_destructor() -> anyhow::Result<()>
-{
+async fn cluster_ends_with_the_thread_of_its_test_even_without_a_destructor() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Handle::current();
     let test = std::thread::spawn(move || runtime.block_on(integration::DevProcess::start()));
 
@@ -125,11 +97,7 @@ fn smoke_tier_fails_unless_every_listed_test_has_reported() {
     let summary = |listed: u32| {
         let lines = r"['test result: ok. 2 passed; 0 failed\n', 'running 1 test\n']";
         let program = format!("import smoke; print(smoke.summarize({listed}, {lines}))");
-        output(
-            Command::new("python3")
-                .args(["-Bc", &program])
-                .env("PYTHONPATH", "scripts/test.d"),
-        )
+        output(Command::new("python3").args(["-Bc", &program]).env("PYTHONPATH", "scripts/test.d"))
     };
 
     assert!(summary(2).ends_with("2 passed, 0 failed\nTrue\n"));

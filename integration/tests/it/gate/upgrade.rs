@@ -15,13 +15,8 @@ const DAY_AFTER_FIFTH_RELEASE: i64 = 1_798_848_000;
 const DAY_AFTER_SIXTH_RELEASE: i64 = 1_798_934_400;
 
 /// The current releases of the applications that came after the first version, in the data of the fifth.
-const APPLICATIONS_OF_FIFTH: [(&str, u64); 5] = [
-    ("notes", 1),
-    ("db.notes", 1),
-    ("wiki", 3),
-    ("paused", 1),
-    ("ledger", 3),
-];
+const APPLICATIONS_OF_FIFTH: [(&str, u64); 5] =
+    [("notes", 1), ("db.notes", 1), ("wiki", 3), ("paused", 1), ("ledger", 3)];
 
 #[tokio::test]
 async fn dev_data_from_the_first_pm_version_loads_and_keeps_working() -> Result<()> {
@@ -102,30 +97,21 @@ async fn start_before(time: i64, released: Released) -> Result<DevProcess> {
     require(&[need::POSTGRES]);
     // With a clock that is ahead of the kernel's, the heart would take new control groups for abandoned ones.
     let now = i64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_secs())?;
-    let options = DevOptions {
-        seconds_ahead: (time - now).min(0),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { seconds_ahead: (time - now).min(0), ..DevOptions::default() };
     DevProcess::start_with_data_of(released, options).await
 }
 
 /// Checks the data that the sixth release has added.
 async fn has_command_cron_copy_and_failed_release(dev: &DevProcess) -> Result<()> {
     let runs = json(dev, &["cron", "history", "wiki", "stamp"]).await?;
-    let run = runs
-        .as_array()
-        .into_iter()
-        .flatten()
-        .rfind(|run| run["state"] == "succeeded");
+    let run = runs.as_array().into_iter().flatten().rfind(|run| run["state"] == "succeeded");
     let run = run.with_context(|| format!("no run has succeeded: {runs}"))?["id"].to_string();
     let output = dev.pm(&["cron", "log", &run]).await?.success()?;
     ensure!(!output.stdout.is_empty(), "{output:?}");
 
     answers(dev, "notes", "released").await?;
     let shell = ["service", "shell", "notes", "check"];
-    let copy = integration::PmOutput::with_input(&dev.config_home(), &shell, "TABLE notes;\n")
-        .await?
-        .success()?;
+    let copy = integration::PmOutput::with_input(&dev.config_home(), &shell, "TABLE notes;\n").await?.success()?;
     ensure!(copy.stdout.contains("released"), "{copy:?}");
 
     prints(dev, "why broken", &["MAIL_FROM"]).await?;
@@ -161,23 +147,12 @@ async fn has_definitions_and_backup_sets(dev: &DevProcess) -> Result<()> {
 /// Checks the data that the third release has added.
 async fn has_rules_and_kept_files(dev: &DevProcess) -> Result<()> {
     let redirect = dev.get("old.example.test", "/").await?;
-    assert!(
-        redirect
-            .header("location")
-            .is_some_and(|to| to.contains("guestbook.example.test")),
-        "{redirect:?}"
-    );
+    assert!(redirect.header("location").is_some_and(|to| to.contains("guestbook.example.test")), "{redirect:?}");
     let wiki = DevProcess::host("wiki");
     assert_eq!(dev.get(&wiki, "/").await?.status, 401);
-    let (client, url) = (
-        reqwest::Client::builder().no_proxy().build()?,
-        format!("http://{}/", dev.router()?),
-    );
+    let (client, url) = (reqwest::Client::builder().no_proxy().build()?, format!("http://{}/", dev.router()?));
     eventually("the visitor's password opens the wiki", || async {
-        let request = client
-            .get(&url)
-            .header("host", &wiki)
-            .basic_auth("reader", Some("password-of-the-wiki"));
+        let request = client.get(&url).header("host", &wiki).basic_auth("reader", Some("password-of-the-wiki"));
         request.send().await.ok()?.error_for_status().ok()
     })
     .await?;
@@ -201,12 +176,7 @@ async fn has_settings_services_and_users(dev: &DevProcess) -> Result<()> {
     assert_eq!(domain.status, 200, "{}", domain.text());
     prints(dev, "env list guestbook", &["API_KEY", "GREETING"]).await?;
     prints(dev, "run guestbook -- printenv API_KEY GREETING", &["\n"]).await?;
-    prints(
-        dev,
-        "run chores -- find /data -name note.txt",
-        &["note.txt"],
-    )
-    .await?;
+    prints(dev, "run chores -- find /data -name note.txt", &["note.txt"]).await?;
     prints(dev, "service show notes db", &["db", "1"]).await?;
     prints(dev, "cron list chores", &["clean", "report"]).await?;
     prints(dev, "user list", &["laura"]).await?;
@@ -242,11 +212,7 @@ async fn has_applications(dev: &DevProcess, guestbook: u64, others: &[(&str, u64
         ("default", "worker", 1),
         ("staging", "hello", 1),
     ];
-    expected.extend(
-        others
-            .iter()
-            .map(|(name, version)| ("default", *name, *version)),
-    );
+    expected.extend(others.iter().map(|(name, version)| ("default", *name, *version)));
     expected.sort_unstable();
     assert_eq!(found, expected);
     eventually("all instances run again", || async {
@@ -287,10 +253,7 @@ async fn rolls_back(dev: &DevProcess, guestbook: u64) -> Result<()> {
     let nodes = json(dev, &["node", "list"]).await?;
     assert_eq!(nodes[0]["release"], ProtocolVersion::CURRENT.0, "{nodes}");
     dev.pm(&["rollback", "guestbook"]).await?.success()?;
-    assert_eq!(
-        dev.application("guestbook").await?.current.map(|one| one.0),
-        Some(guestbook)
-    );
+    assert_eq!(dev.application("guestbook").await?.current.map(|one| one.0), Some(guestbook));
     let staging = WorkspaceStub::parse("staging").context("naming a workspace")?;
     let applications = dev.client()?.applications(Some(&staging), None).await?;
     assert_eq!(applications.len(), 1);

@@ -20,10 +20,7 @@ pub(super) fn preload(dev: &DevProcess) -> Result<()> {
     require(&[need::BUILDKIT]);
     let store = dev.data().join("heart/builder");
     fs::create_dir_all(&store)?;
-    Ok(std::os::unix::fs::symlink(
-        need::BUILDKIT.path(),
-        store.join("current"),
-    )?)
+    Ok(std::os::unix::fs::symlink(need::BUILDKIT.path(), store.join("current"))?)
 }
 
 /// An isolated cluster with BuildKit, and without a registry.
@@ -37,42 +34,27 @@ pub(super) async fn cluster() -> Result<DevProcess> {
 
 /// The names of the builder's processes in this cluster.
 fn builder_processes(dev: &DevProcess) -> Vec<String> {
-    let names = processes_of(&dev.data())
-        .into_iter()
-        .filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok());
+    let names =
+        processes_of(&dev.data()).into_iter().filter_map(|pid| fs::read_to_string(format!("/proc/{pid}/comm")).ok());
     let names = names.map(|name| name.trim().to_owned());
-    names
-        .filter(|name| ["dockerd", "containerd", "docker-buildx", "tail"].contains(&name.as_str()))
-        .collect()
+    names.filter(|name| ["dockerd", "containerd", "docker-buildx", "tail"].contains(&name.as_str())).collect()
 }
 
 #[tokio::test]
 async fn builder_is_fetched_once_and_renewed_when_it_is_old() -> Result<()> {
     require(&[need::ROOT, need::BUSYBOX, need::NFTABLES]);
     // Debian's packages do not come from this channel.
-    let arguments = vec![format!(
-        "--toolchains=http://{}",
-        testing::reserved_address()
-    )];
-    let dev = DevProcess::start_with(DevOptions {
-        arguments,
-        ..DevOptions::default()
-    })
-    .await?;
+    let arguments = vec![format!("--toolchains=http://{}", testing::reserved_address())];
+    let dev = DevProcess::start_with(DevOptions { arguments, ..DevOptions::default() }).await?;
     fs::create_dir(dev.directory().join("built"))?;
     fs::copy("/bin/busybox", dev.directory().join("built/sh"))?;
 
     for (round, is_fetched) in [("first", true), ("second", false), ("old", true)] {
         if round == "old" {
-            File::open(dev.data().join("heart/builder/current/version"))?
-                .set_modified(SystemTime::UNIX_EPOCH)?;
+            File::open(dev.data().join("heart/builder/current/version"))?.set_modified(SystemTime::UNIX_EPOCH)?;
         }
-        let dockerfile =
-            format!("FROM scratch\nCOPY sh /bin/\nRUN echo {round} >/index.html\n{SERVE_ROOT}");
-        let output = deploy(&dev, "built", &[("Dockerfile", &dockerfile)])
-            .await?
-            .success()?
-            .stderr;
+        let dockerfile = format!("FROM scratch\nCOPY sh /bin/\nRUN echo {round} >/index.html\n{SERVE_ROOT}");
+        let output = deploy(&dev, "built", &[("Dockerfile", &dockerfile)]).await?.success()?.stderr;
 
         assert_eq!(output.contains("fetching BuildKit"), is_fetched, "{output}");
         assert!(!output.contains("building with this node's"), "{output}");
@@ -88,47 +70,28 @@ async fn failure_names_its_line_and_an_abort_ends_all_processes() -> Result<()> 
     let long = "true \\\n && ".repeat(100);
     let failing = format!("FROM busybox:1\nEXPOSE 80\nRUN {long} cat /missing\nCMD httpd -f\n");
 
-    let error = deploy(&dev, "built", &[("Dockerfile", &failing)])
-        .await?
-        .failure()?
-        .stderr;
+    let error = deploy(&dev, "built", &[("Dockerfile", &failing)]).await?.failure()?.stderr;
 
     let reason = error.split("why:").nth(1).unwrap_or_default();
-    assert_has(
-        reason,
-        &["Dockerfile:3: the command failed", "can't open '/missing'"],
-    );
+    assert_has(reason, &["Dockerfile:3: the command failed", "can't open '/missing'"]);
 
     let project = dev.directory().join("built");
     fs::write(
         project.join("Dockerfile"),
-        format!(
-            "FROM busybox:1\nRUN echo $((6 * 7))th; exec /bin/tail -f /etc/passwd\n{SERVE_ROOT}"
-        ),
+        format!("FROM busybox:1\nRUN echo $((6 * 7))th; exec /bin/tail -f /etc/passwd\n{SERVE_ROOT}"),
     )?;
     pm(&dev, &format!("deploy --detach {}", project.display())).await?;
     eventually("the running step's output is in the log", async || {
         let log = dev.client().ok()?.job_log(JobId(2), 0, false).await.ok()?;
-        String::from_utf8_lossy(&log.bytes)
-            .contains("42th")
-            .then_some(())
+        String::from_utf8_lossy(&log.bytes).contains("42th").then_some(())
     })
     .await?;
     assert!(builder_processes(&dev).contains(&"dockerd".to_owned()));
 
     pm(&dev, "job abort 2").await?;
 
-    eventually("the builder has ended", async || {
-        builder_processes(&dev).is_empty().then_some(())
-    })
-    .await?;
-    deploy(
-        &dev,
-        "built",
-        &[("Dockerfile", &format!("FROM busybox:1\n{SERVE_ROOT}"))],
-    )
-    .await?
-    .success()?;
+    eventually("the builder has ended", async || builder_processes(&dev).is_empty().then_some(())).await?;
+    deploy(&dev, "built", &[("Dockerfile", &format!("FROM busybox:1\n{SERVE_ROOT}"))]).await?.success()?;
     assert_eq!(builder_processes(&dev), [""; 0]);
     dev.mark_passed();
     Ok(())
@@ -160,26 +123,17 @@ async fn named_frontend_is_run_and_only_the_standard_one_may_be_missing() -> Res
 async fn secrets_reach_only_their_steps_and_never_the_cache() -> Result<()> {
     let (dev, _registry) = super::cluster().await?;
     pm_line(&dev, "env set private TOKEN <<< hush-hush-token").await?;
-    pm_line(
-        &dev,
-        "env set private HTTPS_PROXY <<< http://me:hush-hush@proxy.test",
-    )
-    .await?;
+    pm_line(&dev, "env set private HTTPS_PROXY <<< http://me:hush-hush@proxy.test").await?;
     let dockerfile = format!(
         "FROM busybox:1\nARG TOKEN\n\
          RUN --mount=type=secret,id=TOKEN echo $(wc -c </run/secrets/TOKEN) ${{#HTTPS_PROXY}} ${{#TOKEN}} >/index.html\n\
          RUN grep -rlsE 'h-token|auths' /dev/shm /var /run /proc/*/environ >>/index.html || true\n{SERVE_ROOT}"
     );
 
-    let output = deploy(&dev, "private", &[("Dockerfile", &dockerfile)])
-        .await?
-        .success()?;
+    let output = deploy(&dev, "private", &[("Dockerfile", &dockerfile)]).await?.success()?;
 
     assert_eq!(page(&dev, "private").await?, "15 30 0\n");
-    assert_has(
-        &output.stderr,
-        &["TOKEN is a secret, so it is not a build argument"],
-    );
+    assert_has(&output.stderr, &["TOKEN is a secret, so it is not a build argument"]);
     let found = Command::new("grep")
         .args(["-rlE", "hush-hush|open-sesame"])
         .arg(dev.data().join("heart/cache"))
@@ -197,12 +151,7 @@ async fn ignored_file_is_built_only_if_it_is_named_also_after_pm_init() -> Resul
     let dockerfile = format!(
         "FROM busybox:1\nCOPY . /all\nCOPY bundle /\nRUN ls /all | grep -x 'bundle\\|key' >/index.html\n{SERVE_ROOT}"
     );
-    let files = [
-        ("Dockerfile", dockerfile.as_str()),
-        (".gitignore", "bundle\nkey\n"),
-        ("bundle", ""),
-        ("key", ""),
-    ];
+    let files = [("Dockerfile", dockerfile.as_str()), (".gitignore", "bundle\nkey\n"), ("bundle", ""), ("key", "")];
 
     let output = deploy(&dev, "built", &files).await?.success()?;
 
@@ -224,18 +173,10 @@ async fn second_isolated_build_reuses_layers_although_its_hosts_differ() -> Resu
     let dockerfile = format!(
         "FROM busybox:1\nRUN cat /etc/hosts /proc/sys/kernel/random/uuid >/index.html\nCOPY version /\n{SERVE_ROOT}"
     );
-    deploy(
-        &dev,
-        "built",
-        &[("Dockerfile", &dockerfile), ("version", "1")],
-    )
-    .await?
-    .success()?;
+    deploy(&dev, "built", &[("Dockerfile", &dockerfile), ("version", "1")]).await?.success()?;
     let first = page(&dev, "built").await?;
 
-    deploy(&dev, "built", &[("version", "2")])
-        .await?
-        .success()?;
+    deploy(&dev, "built", &[("version", "2")]).await?.success()?;
 
     assert_has(&first, &["web.built.internal"]);
     assert_eq!(page(&dev, "built").await?, first);

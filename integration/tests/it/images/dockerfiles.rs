@@ -7,8 +7,7 @@ use super::{cluster, cluster_with_buildah, deploy, page, pm, run_inside};
 use crate::needs::assert_has;
 
 /// The last lines of a Dockerfile whose image serves its own files.
-pub(super) const SERVE_ROOT: &str =
-    "EXPOSE 8000\nCMD trap exit TERM; httpd -f -p 8000 -h / & wait\n";
+pub(super) const SERVE_ROOT: &str = "EXPOSE 8000\nCMD trap exit TERM; httpd -f -p 8000 -h / & wait\n";
 
 const DOCKERFILE: &str = r#"FROM busybox:1
 ARG WHO=world
@@ -34,28 +33,16 @@ CMD ["httpd", "-f", "-p", "8000", "-h", "/srv"]
 #[tokio::test]
 async fn here_documents_are_built_and_cached_and_the_user_owns_run() -> Result<()> {
     let (dev, _registry) = cluster_with_buildah().await?;
-    let files = [
-        ("Dockerfile", DOCKERFILE),
-        (".dockerignore", "*\n!linked\n"),
-        ("linked", ""),
-    ];
+    let files = [("Dockerfile", DOCKERFILE), (".dockerignore", "*\n!linked\n"), ("linked", "")];
 
     deploy(&dev, "modern", &files).await?.success()?;
     let built = run_inside(&dev, "modern", "cat /state/built").await?;
     let changed = DOCKERFILE.replace("first", "second").replace('\n', "\r\n");
-    deploy(&dev, "modern", &[("Dockerfile", &changed)])
-        .await?
-        .success()?;
+    deploy(&dev, "modern", &[("Dockerfile", &changed)]).await?.success()?;
 
-    assert_eq!(
-        page(&dev, "modern").await?,
-        "hello, world and the base image\n"
-    );
+    assert_eq!(page(&dev, "modern").await?, "hello, world and the base image\n");
     let script = "cat /state/built /state/script /srv/raw; stat -c '%u %a' /srv/raw /run";
-    assert_eq!(
-        run_inside(&dev, "modern", script).await?,
-        format!("{built}second\n$WHO\n0 644\n999 755\n")
-    );
+    assert_eq!(run_inside(&dev, "modern", script).await?, format!("{built}second\n$WHO\n0 644\n999 755\n"));
     dev.mark_passed();
     Ok(())
 }
@@ -86,17 +73,13 @@ async fn step_with_a_bind_mount_sees_changed_files() -> Result<()> {
 async fn step_sees_neither_logins_nor_the_secrets_of_other_steps() -> Result<()> {
     let (dev, _registry) = cluster_with_buildah().await?;
     let set = ["env", "set", "private", "TOKEN"];
-    PmOutput::with_input(&dev.config_home(), &set, "twelve-bytes")
-        .await?
-        .success()?;
+    PmOutput::with_input(&dev.config_home(), &set, "twelve-bytes").await?.success()?;
     let dockerfile = format!(
         "FROM busybox:1\nRUN --mount=type=secret,id=TOKEN wc -c </run/secrets/TOKEN >/index.html\n\
          RUN cat /dev/shm/* /var/private/* /run/secrets/* >>/index.html || true\n{SERVE_ROOT}"
     );
 
-    deploy(&dev, "private", &[("Dockerfile", &dockerfile)])
-        .await?
-        .success()?;
+    deploy(&dev, "private", &[("Dockerfile", &dockerfile)]).await?.success()?;
 
     assert_eq!(page(&dev, "private").await?, "12\n");
     dev.mark_passed();
@@ -108,8 +91,7 @@ async fn step_sees_neither_logins_nor_the_secrets_of_other_steps() -> Result<()>
 async fn buildah_is_announced_and_keeps_locked_cache_mounts() -> Result<()> {
     let (dev, _registry) = cluster_with_buildah().await?;
     pm(&dev, "env set cached NO_PROXY=inside").await?;
-    let mounts =
-        "--mount=type=cache,target=/a,sharing=locked --mount=type=cache,target=/b,sharing=locked";
+    let mounts = "--mount=type=cache,target=/a,sharing=locked --mount=type=cache,target=/b,sharing=locked";
     let dockerfile = format!(
         "FROM busybox:1\nRUN {mounts} echo $NO_PROXY >/a/file\nCOPY version /\n\
          RUN {mounts} cat /a/file /version >/index.html\n{SERVE_ROOT}"
@@ -119,10 +101,7 @@ async fn buildah_is_announced_and_keeps_locked_cache_mounts() -> Result<()> {
         let files = [("Dockerfile", dockerfile.as_str()), ("version", version)];
         let output = deploy(&dev, "cached", &files).await?.success()?;
 
-        assert_has(
-            &output.stderr,
-            &["building with this node's", "`toolchains` is off"],
-        );
+        assert_has(&output.stderr, &["building with this node's", "`toolchains` is off"]);
         assert_eq!(page(&dev, "cached").await?, format!("inside\n{version}"));
     }
     dev.mark_passed();
@@ -142,9 +121,7 @@ async fn only_an_init_that_handles_the_stop_signal_gets_it() -> Result<()> {
     let (dev, _registry) = cluster().await?;
     let script = "httpd -f -p 8000 & trap 'wget -q -O- 127.0.0.1:8000/index.html; exit' TERM
         echo stopped in order >index.html; wait";
-    deploy(&dev, "init", &[("Dockerfile", INIT), ("init", script)])
-        .await?
-        .success()?;
+    deploy(&dev, "init", &[("Dockerfile", INIT), ("init", script)]).await?.success()?;
 
     pm(&dev, "stop init").await?;
 
@@ -159,52 +136,25 @@ async fn only_an_init_that_handles_the_stop_signal_gets_it() -> Result<()> {
 #[tokio::test]
 async fn dockerfile_of_a_language_is_built_and_its_new_database_is_kept() -> Result<()> {
     let (dev, registry) = cluster().await?;
-    let dockerfile = "FROM node:20-alpine\nRUN mkdir -p /var/lib/notes\nWORKDIR /app\nCOPY . .\nEXPOSE 80\nCMD sh start.sh\n";
+    let dockerfile =
+        "FROM node:20-alpine\nRUN mkdir -p /var/lib/notes\nWORKDIR /app\nCOPY . .\nEXPOSE 80\nCMD sh start.sh\n";
     let start = r"trap exit TERM
 for file in /var/lib/notes/index.html /app/notes.db; do [ -e $file ] || printf 'SQLite format 3\0' > $file; done
 httpd -f -p 80 -h /var/lib/notes & wait";
-    let files = [
-        ("Dockerfile", dockerfile),
-        ("start.sh", start),
-        ("package.json", "{}"),
-        ("index.js", "// sqlite"),
-    ];
+    let files = [("Dockerfile", dockerfile), ("start.sh", start), ("package.json", "{}"), ("index.js", "// sqlite")];
 
     let refused = deploy(&dev, "notes", &files).await?.failure()?;
     assert_has(&refused.stderr, &["or use `pm deploy --translate`"]);
     let directory = dev.directory().join("notes");
-    let translated = dev
-        .pm(&[
-            "deploy",
-            "--translate",
-            "--dry-run",
-            &directory.to_string_lossy(),
-        ])
-        .await?
-        .success()?;
+    let translated = dev.pm(&["deploy", "--translate", "--dry-run", &directory.to_string_lossy()]).await?.success()?;
     assert_has(&translated.stderr, &["`web` runs `sh start.sh`"]);
 
-    registry
-        .push(
-            "library/node:20-alpine",
-            "FROM library/busybox:1\nENV A=1\n",
-        )
-        .await?;
+    registry.push("library/node:20-alpine", "FROM library/busybox:1\nENV A=1\n").await?;
     let output = deploy(&dev, "notes", &files).await?.success()?;
 
-    assert_has(
-        &output.stderr,
-        &["keeping `/app/notes.db`, `/var/lib/notes`, where"],
-    );
-    run_inside(
-        &dev,
-        "notes",
-        "echo note > /var/lib/notes/index.html; echo ' and a row' >> notes.db",
-    )
-    .await?;
-    deploy(&dev, "notes", &[("index.js", "// sqlite, changed")])
-        .await?
-        .success()?;
+    assert_has(&output.stderr, &["keeping `/app/notes.db`, `/var/lib/notes`, where"]);
+    run_inside(&dev, "notes", "echo note > /var/lib/notes/index.html; echo ' and a row' >> notes.db").await?;
+    deploy(&dev, "notes", &[("index.js", "// sqlite, changed")]).await?.success()?;
     assert_eq!(page(&dev, "notes").await?, "note\n");
     assert_eq!(
         run_inside(&dev, "notes", "cat notes.db index.js").await?,
@@ -218,10 +168,7 @@ httpd -f -p 80 -h /var/lib/notes & wait";
     pm(&dev, "app exec notes -- cp index.js restored").await?;
     pm(&dev, "app exec notes -- mv restored notes.db").await?;
     pm(&dev, "restart notes").await?;
-    assert_eq!(
-        run_inside(&dev, "notes", "cat notes.db").await?,
-        "// sqlite, changed"
-    );
+    assert_eq!(run_inside(&dev, "notes", "cat notes.db").await?, "// sqlite, changed");
     dev.mark_passed();
     Ok(())
 }

@@ -8,10 +8,7 @@ use tokio::process::Command;
 async fn check(names: &[&str]) -> Result<()> {
     require(&[need::ROOT, need::BUSYBOX, need::ZSTD]);
     let dev = super::buildkit::cluster().await?;
-    let judge = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/it/images/oracle/judge.py"
-    );
+    let judge = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/images/oracle/judge.py");
 
     let status = Command::new("python3")
         .args([judge, "check"])
@@ -23,10 +20,7 @@ async fn check(names: &[&str]) -> Result<()> {
         .status()
         .await?;
 
-    ensure!(
-        status.success(),
-        "the builds do not match Docker's: see the verdicts in the output"
-    );
+    ensure!(status.success(), "the builds do not match Docker's: see the verdicts in the output");
     dev.mark_passed();
     Ok(())
 }
@@ -41,13 +35,6 @@ mod gate {
 
     #[tokio::test]
     async fn mounts_secrets_and_layers_work_as_in_docker() -> Result<()> {
-        check(&[
-            "bind-mount",
-            "cache-mount",
-            "directory-replaced",
-            "secrets",
-            "volume",
-        ])
-        .await
+        check(&["bind-mount", "cache-mount", "directory-replaced", "secrets", "volume"]).await
     }
 }

@@ -30,13 +30,7 @@ pub(crate) struct Registry {
 impl Registry {
     /// Starts a private registry that has `busybox:1`.
     pub(crate) async fn start() -> Result<Self> {
-        require(&[
-            need::ROOT,
-            need::REGISTRY,
-            need::BUILDAH,
-            need::BUSYBOX,
-            need::NFTABLES,
-        ]);
+        require(&[need::ROOT, need::REGISTRY, need::BUILDAH, need::BUSYBOX, need::NFTABLES]);
         let directory = tempfile::tempdir()?;
         let root = directory.path();
         fs::write(root.join("users"), USERS)?;
@@ -61,21 +55,10 @@ impl Registry {
         let settings = format!("version: 0.1\nhttp: {{addr: '{host}'}}\n{settings}\n");
         fs::write(root.join("registry.yml"), settings)?;
         let mut command = Command::new("docker-registry");
-        command
-            .args(["serve", "registry.yml"])
-            .current_dir(root)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
+        command.args(["serve", "registry.yml"]).current_dir(root).stdout(Stdio::null()).stderr(Stdio::null());
         let server = command.kill_on_drop(true).spawn()?;
-        eventually("the registry listens", || async {
-            tokio::net::TcpStream::connect(&host).await.ok()
-        })
-        .await?;
-        Ok(Self {
-            host,
-            directory,
-            _server: server,
-        })
+        eventually("the registry listens", || async { tokio::net::TcpStream::connect(&host).await.ok() }).await?;
+        Ok(Self { host, directory, _server: server })
     }
 
     /// Builds an image and pushes it. `FROM library/busybox:1` names the base.
@@ -83,40 +66,13 @@ impl Registry {
         let root = self.directory.path();
         fs::write(root.join("context/Dockerfile"), dockerfile)?;
         let target = format!("docker://{}/{name}", self.host);
-        let build = [
-            "build",
-            "--layers",
-            "--isolation=chroot",
-            "--format=docker",
-            "--tag",
-            name,
-            "context",
-        ];
-        let push = [
-            "push",
-            "--tls-verify=false",
-            "--creds=ci:open-sesame",
-            name,
-            &target,
-        ];
+        let build = ["build", "--layers", "--isolation=chroot", "--format=docker", "--tag", name, "context"];
+        let push = ["push", "--tls-verify=false", "--creds=ci:open-sesame", name, &target];
         for words in [&build[..], &push] {
             let mut command = Command::new("buildah");
-            command
-                .arg("--root")
-                .arg(root.join("storage"))
-                .arg("--runroot")
-                .arg(root.join("run"));
-            let output = command
-                .arg("--storage-driver=vfs")
-                .args(words)
-                .current_dir(root)
-                .output()
-                .await?;
-            ensure!(
-                output.status.success(),
-                "{}",
-                String::from_utf8_lossy(&output.stderr)
-            );
+            command.arg("--root").arg(root.join("storage")).arg("--runroot").arg(root.join("run"));
+            let output = command.arg("--storage-driver=vfs").args(words).current_dir(root).output().await?;
+            ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         }
         Ok(())
     }

@@ -55,9 +55,7 @@ struct SmallServer(PathBuf);
 impl SmallServer {
     fn enter() -> Result<Self> {
         let memberships = fs::read_to_string("/proc/self/cgroup")?;
-        let own = memberships
-            .lines()
-            .find_map(|line| line.split_once(":memory:/"));
+        let own = memberships.lines().find_map(|line| line.split_once(":memory:/"));
         let group = PathBuf::from("/sys/fs/cgroup/memory").join(own.context("a group")?.1);
         let group = group.join(format!("pm-test-{}", std::process::id()));
         fs::create_dir(&group)?;
@@ -72,20 +70,14 @@ impl Drop for SmallServer {
         // An empty group that stays behind does no harm.
         fs::write(self.0.with_file_name("cgroup.procs"), "0").ok();
         let mut find = std::process::Command::new("find");
-        find.arg(&self.0)
-            .args(["-type", "d", "-delete"])
-            .output()
-            .ok();
+        find.arg(&self.0).args(["-type", "d", "-delete"]).output().ok();
     }
 }
 
 fn site(name: &str) -> Result<TestApp> {
     let mut site = TestApp::command(name, "python3 server.py")?;
     site.file("server.py", SITE)?;
-    site.set(
-        "/services",
-        json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]),
-    )?;
+    site.set("/services", json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]))?;
     Ok(site)
 }
 
@@ -95,10 +87,7 @@ async fn greedy_application_and_build_cost_their_neighbors_no_request() -> Resul
     let receivers = Receivers::start("127.0.0.1").await?;
     let _server = SmallServer::enter()?;
     let dev = DevProcess::start().await?;
-    receivers
-        .add(&dev.config_home(), "/hook", &["webhook"])
-        .await?
-        .success()?;
+    receivers.add(&dev.config_home(), "/hook", &["webhook"]).await?.success()?;
     let mut loads = Vec::new();
     for name in ["shop", "blog"] {
         deploy(&dev, &site(name)?).await?;
@@ -111,16 +100,11 @@ async fn greedy_application_and_build_cost_their_neighbors_no_request() -> Resul
     for (round, way) in (1..).zip(["workers", "forks", "one"]) {
         let script = format!("echo {way} > /tmp/next; mv /tmp/next /tmp/way");
         eventually("the instance runs", || async {
-            dev.pm(&["exec", "greedy", "--", "true"])
-                .await
-                .ok()?
-                .success()
-                .ok()
+            dev.pm(&["exec", "greedy", "--", "true"]).await.ok()?.success().ok()
         })
         .await?;
         // The command may be ended together with the instance.
-        dev.pm(&["exec", "greedy", "--", "sh", "-c", &script])
-            .await?;
+        dev.pm(&["exec", "greedy", "--", "sh", "-c", &script]).await?;
         eventually(&format!("it was ended for `{way}`"), || async {
             let log = pm(&dev, "logs greedy").await.ok()?;
             (log.matches("the machine ran out of memory").count() == round).then_some(())
@@ -128,13 +112,7 @@ async fn greedy_application_and_build_cost_their_neighbors_no_request() -> Resul
         .await?;
         if round == 1 {
             let advice = "pm set greedy limits.memory=256M";
-            assert!(
-                receivers
-                    .wait_for("/hook", "used too much memory")
-                    .await?
-                    .body
-                    .contains(advice)
-            );
+            assert!(receivers.wait_for("/hook", "used too much memory").await?.body.contains(advice));
             assert!(pm(&dev, "why greedy").await?.contains(advice));
         }
     }

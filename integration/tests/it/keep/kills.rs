@@ -30,9 +30,7 @@ cd round/package; sqlite3 var/db 'SELECT * FROM t'; sqlite3 var/earlier 'SELECT 
 "#;
 
 async fn bash(directory: &Path, script: &str) -> Result<integration::PmOutput> {
-    typed(Command::new("bash"), directory, script)
-        .await?
-        .success()
+    typed(Command::new("bash"), directory, script).await?.success()
 }
 
 #[tokio::test]
@@ -41,23 +39,12 @@ async fn killed_merge_keeps_each_database_with_its_log() -> Result<()> {
     let (directory, pm) = (tempfile::tempdir()?, pm_program()?);
     bash(directory.path(), FILES).await?;
 
-    for call in [
-        "/^rename",
-        "/^link",
-        "/^unlink",
-        "/^mkdir",
-        "/^symlink",
-        "/chmod",
-        "syncfs",
-    ] {
+    for call in ["/^rename", "/^link", "/^unlink", "/^mkdir", "/^symlink", "/chmod", "syncfs"] {
         for number in 1.. {
             let variables = format!("pm='{}' call={call} number={number}", pm.display());
             let round = bash(directory.path(), &format!("{variables}{ROUND}")).await?;
 
-            assert_eq!(
-                round.stdout, "newer\nearlier\na\nb\nnotes.txt\nvar\n",
-                "{call} {number}"
-            );
+            assert_eq!(round.stdout, "newer\nearlier\na\nb\nnotes.txt\nvar\n", "{call} {number}");
             if !round.stderr.contains("killed") {
                 assert!(number > 1, "no step calls {call}");
                 break;

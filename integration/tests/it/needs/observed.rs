@@ -27,14 +27,8 @@ if 'PORT' in os.environ:
 ";
 const BUILD: (&str, &str) = ("package.json", r#"{"scripts": {"build": "sh make.sh"}}"#);
 const VITE: [(&str, &str); 3] = [
-    (
-        "package.json",
-        r#"{"scripts": {"build": "sh make.sh"}, "devDependencies": {"vite": "file:vite"}}"#,
-    ),
-    (
-        "vite/package.json",
-        r#"{"name": "vite", "version": "8.0.0"}"#,
-    ),
+    ("package.json", r#"{"scripts": {"build": "sh make.sh"}, "devDependencies": {"vite": "file:vite"}}"#),
+    ("vite/package.json", r#"{"name": "vite", "version": "8.0.0"}"#),
     ("index.html", ""),
 ];
 
@@ -47,16 +41,8 @@ async fn deploy(dev: &DevProcess, name: &str, files: &[(&str, &str)]) -> Result<
 async fn sqlite_of_a_detached_deployment_is_kept() -> Result<()> {
     require(&[need::ROOT, need::VENV]);
     let dev = DevProcess::start().await?;
-    let files = [
-        ("Procfile", "web: python3 notes.py"),
-        ("notes.py", NOTES),
-        (".python-version", "3"),
-    ];
-    pm_line(
-        &dev,
-        &format!("deploy --detach {}", write(&dev, "shop", &files)?),
-    )
-    .await?;
+    let files = [("Procfile", "web: python3 notes.py"), ("notes.py", NOTES), (".python-version", "3")];
+    pm_line(&dev, &format!("deploy --detach {}", write(&dev, "shop", &files)?)).await?;
     let followed = pm_line(&dev, "job follow 1").await?;
     dev.get(&DevProcess::host("shop"), "/add").await?;
 
@@ -75,16 +61,10 @@ async fn sqlite_of_a_detached_deployment_is_kept() -> Result<()> {
 async fn key_that_was_just_created_is_kept_even_without_a_process() -> Result<()> {
     require(&[need::ROOT, need::VENV]);
     let dev = DevProcess::start().await?;
-    let files = [
-        ("Procfile", "web: python3 -m http.server $PORT"),
-        ("main.py", "text"),
-        (".python-version", "3"),
-    ];
-    for (name, before, after) in [
-        ("a", "status a", "status a"),
-        ("b", "stop b", "start b"),
-        ("c", "scale c web=0", "scale c web=1"),
-    ] {
+    let files = [("Procfile", "web: python3 -m http.server $PORT"), ("main.py", "text"), (".python-version", "3")];
+    for (name, before, after) in
+        [("a", "status a", "status a"), ("b", "stop b", "start b"), ("c", "scale c web=0", "scale c web=1")]
+    {
         deploy(&dev, name, &files).await?.success()?;
         pm_line(&dev, &format!("app exec {name} -- cp main.py jwt.key")).await?;
 
@@ -112,11 +92,7 @@ class Notes(http.server.SimpleHTTPRequestHandler):
         super().do_GET()
 http.server.HTTPServer(('', int(os.environ['PORT'])), Notes).serve_forever()
 ";
-    let files = [
-        ("Procfile", "web: python3 notes.py"),
-        ("notes.py", server),
-        (".python-version", "3"),
-    ];
+    let files = [("Procfile", "web: python3 notes.py"), ("notes.py", server), (".python-version", "3")];
     let dev = DevProcess::start().await?;
     deploy(&dev, "shop", &files).await?.success()?;
     Ok(dev)
@@ -231,21 +207,13 @@ RUN touch index.html
 EXPOSE 80
 CMD test -s notes.data || printf 'SQLite format 3\0' > notes.data; printf . >> notes.data; exec httpd -f
 ";
-    let output = deploy(&dev, "shop", &[("Dockerfile", dockerfile)])
-        .await?
-        .success()?
-        .stderr;
+    let output = deploy(&dev, "shop", &[("Dockerfile", dockerfile)]).await?.success()?.stderr;
 
     pm_line(&dev, "restart shop").await?;
 
     assert_has(&output, &["keeping `/site/notes.data`"]);
-    let size = pm_line(&dev, "run shop -- wc -c /site/notes.data")
-        .await?
-        .stdout;
-    assert!(
-        size.starts_with("19 "),
-        "three starts have added a byte: {size}"
-    );
+    let size = pm_line(&dev, "run shop -- wc -c /site/notes.data").await?.stdout;
+    assert!(size.starts_with("19 "), "three starts have added a byte: {size}");
     dev.mark_passed();
     Ok(())
 }
@@ -256,21 +224,15 @@ async fn guessed_database_gives_way_to_the_one_that_is_used() -> Result<()> {
     require(&[need::ROOT, need::VENV]);
     let dev = DevProcess::start().await?;
     pm_line(&dev, "env set shop PLACE=tmp/notes.db").await?;
-    let guesses = "UPLOAD_FOLDER = 'uploads'\nDEFAULT = 'notes.db'\nimport os\nos.makedirs('site/uploads', exist_ok=True)";
+    let guesses =
+        "UPLOAD_FOLDER = 'uploads'\nDEFAULT = 'notes.db'\nimport os\nos.makedirs('site/uploads', exist_ok=True)";
     let code = format!("{guesses}\n{NOTES}");
-    let files = [
-        ("Procfile", "web: python3 notes.py"),
-        ("notes.py", &code),
-        (".python-version", "3"),
-    ];
+    let files = [("Procfile", "web: python3 notes.py"), ("notes.py", &code), (".python-version", "3")];
 
     let first = deploy(&dev, "shop", &files).await?.success()?.stderr;
     deploy(&dev, "shop", &files).await?.success()?;
 
-    assert_has(
-        &first,
-        &["which the application has created, instead of `notes.db`"],
-    );
+    assert_has(&first, &["which the application has created, instead of `notes.db`"]);
     let kept = pm_line(&dev, "keep shop").await?.stdout;
     assert_has(&kept, &["`site/uploads`", "`tmp/notes.db`", "`uploads`"]);
     assert!(!kept.contains("`notes.db`"), "{kept}");
@@ -286,22 +248,12 @@ async fn new_database_without_a_connection_is_reported() -> Result<()> {
     let web = "web: python3 -m http.server $PORT";
     let used = format!("release: psql $DATABASE_URL -c 'select 1'\n{web}");
     for (name, procfile) in [("unused", web), ("used", &used)] {
-        let files = [
-            ("Procfile", procfile),
-            ("app.json", r#"{"addons": ["heroku-postgresql"]}"#),
-            ("index.html", ""),
-        ];
+        let files = [("Procfile", procfile), ("app.json", r#"{"addons": ["heroku-postgresql"]}"#), ("index.html", "")];
 
         let output = deploy(&dev, name, &files).await?.success()?.stderr;
 
-        let warning = output
-            .lines()
-            .find(|line| line.contains("has had no connection"));
-        assert_eq!(
-            warning.is_some_and(|line| line.contains("DATABASE_URL")),
-            name == "unused",
-            "{output}"
-        );
+        let warning = output.lines().find(|line| line.contains("has had no connection"));
+        assert_eq!(warning.is_some_and(|line| line.contains("DATABASE_URL")), name == "unused", "{output}");
     }
     dev.mark_passed();
     Ok(())
@@ -312,26 +264,13 @@ async fn unused_mysql_is_reported_on_the_job_too() -> Result<()> {
     require(&[need::MARIADB]);
     let dev = DevProcess::start().await?;
     pm_line(&dev, "service create shop db --plugin mysql").await?;
-    let files = [
-        ("Procfile", "web: python3 -m http.server $PORT"),
-        ("index.html", ""),
-    ];
+    let files = [("Procfile", "web: python3 -m http.server $PORT"), ("index.html", "")];
 
-    let deployed = pm_line(
-        &dev,
-        &format!("deploy --format json {}", write(&dev, "shop", &files)?),
-    )
-    .await?;
+    let deployed = pm_line(&dev, &format!("deploy --format json {}", write(&dev, "shop", &files)?)).await?;
 
     let deployed: serde_json::Value = deployed.json()?;
-    let job = dev
-        .client()?
-        .job(serde_json::from_value(deployed["job"].clone())?)
-        .await?;
-    assert_has(
-        &format!("{:?}", job.story.findings),
-        &["`db` has had no connection"],
-    );
+    let job = dev.client()?.job(serde_json::from_value(deployed["job"].clone())?).await?;
+    assert_has(&format!("{:?}", job.story.findings), &["`db` has had no connection"]);
     dev.mark_passed();
     Ok(())
 }
@@ -342,22 +281,12 @@ async fn sqlite_of_the_build_is_not_kept() -> Result<()> {
     let dev = DevProcess::start().await?;
     let server = "require('fs').appendFileSync('words', 'more')
 require('http').createServer((_, response) => response.end()).listen(process.env.PORT)";
-    let files = [
-        BUILD,
-        ("make.sh", r"printf 'SQLite format 3\0' > words"),
-        ("server.js", server),
-    ];
+    let files = [BUILD, ("make.sh", r"printf 'SQLite format 3\0' > words"), ("server.js", server)];
 
     deploy(&dev, "shop", &files).await?.success()?;
 
-    assert_has(
-        &pm_line(&dev, "keep shop").await?.stdout,
-        &["keeps no paths"],
-    );
-    let procfile = (
-        "Procfile",
-        "release: echo more >> words\nweb: node server.js",
-    );
+    assert_has(&pm_line(&dev, "keep shop").await?.stdout, &["keeps no paths"]);
+    let procfile = ("Procfile", "release: echo more >> words\nweb: node server.js");
     let released = deploy(&dev, "released", &[&files[..], &[procfile]].concat()).await?;
     assert_has(&released.failure()?.stderr, &["`pm keep released words`"]);
     dev.mark_passed();
@@ -372,34 +301,17 @@ async fn result_of_the_build_decides_what_runs() -> Result<()> {
     let server = "mkdir -p dist/client dist/server; echo script > dist/client/page.js
 echo 'export default { fetch: request => new Response(new URL(request.url).pathname) }' > dist/server/server.mjs\n";
     let site = format!("{server}echo page > dist/client/index.html");
-    let text =
-        async |name: &str, path| anyhow::Ok(dev.get(&DevProcess::host(name), path).await?.text());
+    let text = async |name: &str, path| anyhow::Ok(dev.get(&DevProcess::host(name), path).await?.text());
 
-    deploy(&dev, "server", &[BUILD, ("make.sh", server)])
-        .await?
-        .success()?;
-    deploy(&dev, "site", &[&VITE[..], &[("make.sh", &site)]].concat())
-        .await?
-        .success()?;
-    let refused = deploy(
-        &dev,
-        "neither",
-        &[&VITE[..], &[("make.sh", server)]].concat(),
-    )
-    .await?
-    .failure()?;
+    deploy(&dev, "server", &[BUILD, ("make.sh", server)]).await?.success()?;
+    deploy(&dev, "site", &[&VITE[..], &[("make.sh", &site)]].concat()).await?.success()?;
+    let refused = deploy(&dev, "neither", &[&VITE[..], &[("make.sh", server)]].concat()).await?.failure()?;
 
     assert_eq!(text("server", "/page.js").await?, "script\n");
-    assert_eq!(
-        text("server", "/server/server.mjs").await?,
-        "/server/server.mjs"
-    );
+    assert_eq!(text("server", "/server/server.mjs").await?, "/server/server.mjs");
     assert_eq!(text("site", "/").await?, "page\n");
     assert_eq!(text("site", "/server/server.mjs").await?, "not found");
-    assert_has(
-        &refused.stderr,
-        &["next: the build has made the server dist/server/server.mjs: name its command"],
-    );
+    assert_has(&refused.stderr, &["next: the build has made the server dist/server/server.mjs: name its command"]);
     dev.mark_passed();
     Ok(())
 }
@@ -414,32 +326,18 @@ async fn visit_names_missing_files_and_redirects_that_lead_nowhere() -> Result<(
   else response.writeHead(request.url == '/here.js' ? 200 : 404).end()
 }).listen(process.env.PORT)";
     for (target, warning) in [
-        (
-            "'/in/'",
-            "/in/ lacks style sheets or scripts: /in/gone.css (404); check that the build",
-        ),
-        (
-            "'http://localhost:3000/in/'",
-            "redirects to http://localhost:3000, which is the visitor's own machine",
-        ),
-        (
-            "`https://${request.headers.host}/`",
-            "this hostname has no HTTPS here",
-        ),
+        ("'/in/'", "/in/ lacks style sheets or scripts: /in/gone.css (404); check that the build"),
+        ("'http://localhost:3000/in/'", "redirects to http://localhost:3000, which is the visitor's own machine"),
+        ("`https://${request.headers.host}/`", "this hostname has no HTTPS here"),
     ] {
         let server = server.replace("TARGET", target);
 
-        let output = deploy(&dev, "shop", &[PACKAGE, ("server.js", &server)])
-            .await?
-            .success()?;
+        let output = deploy(&dev, "shop", &[PACKAGE, ("server.js", &server)]).await?.success()?;
 
         assert_has(&output.stderr, &[warning]);
     }
     let api = server.replace("TARGET", "'/nothing'");
-    let output = deploy(&dev, "shop", &[PACKAGE, ("server.js", &api)])
-        .await?
-        .success()?
-        .stderr;
+    let output = deploy(&dev, "shop", &[PACKAGE, ("server.js", &api)]).await?.success()?.stderr;
     assert!(!output.contains("warning"), "{output}");
     let files = [PACKAGE, ("server.js", &api), ("views/index.ejs", "")];
     let output = deploy(&dev, "pages", &files).await?.success()?.stderr;
@@ -454,10 +352,7 @@ async fn workspace_runs_as_a_whole_and_by_its_member() -> Result<()> {
     require(&[need::NPM]);
     let dev = DevProcess::start().await?;
     let files = [
-        (
-            "package.json",
-            r#"{"workspaces": ["apps/*", "packages/*"]}"#,
-        ),
+        ("package.json", r#"{"workspaces": ["apps/*", "packages/*"]}"#),
         (
             "packages/words/package.json",
             r#"{"name": "words", "version": "1.0.0", "scripts": {"build": "echo 'exports.word = `built`' | tr '`' '\"' > index.js"}}"#,
@@ -478,10 +373,7 @@ async fn workspace_runs_as_a_whole_and_by_its_member() -> Result<()> {
     let project = write(&dev, "shop", &files)?;
 
     dev.pm(&["deploy", &project]).await?.success()?;
-    let alone = dev
-        .pm(&["deploy", &format!("{project}/apps/api")])
-        .await?
-        .success()?;
+    let alone = dev.pm(&["deploy", &format!("{project}/apps/api")]).await?.success()?;
 
     let host = DevProcess::host("shop").replacen("web", "api", 1);
     assert_eq!(dev.get(&host, "/").await?.text(), "built");
@@ -525,11 +417,7 @@ async fn member_with_a_fixed_port_gets_it_for_its_own_type() -> Result<()> {
     require(&[need::ROOT, need::NPM]);
     let dev = DevProcess::start().await?;
     let package = r#"{"scripts": {"start": "node main.js"}}"#;
-    let server = |port| {
-        format!(
-            "require('http').createServer((_, response) => response.end('up'))['listen']({port})"
-        )
-    };
+    let server = |port| format!("require('http').createServer((_, response) => response.end('up'))['listen']({port})");
     let files = [
         ("package.json", r#"{"workspaces": ["apps/*"]}"#),
         ("apps/web/package.json", package),
@@ -563,21 +451,11 @@ mod gate {
             ("released", with_release, "tmp/notes.data"),
             ("bare", with_release, "notes_db"),
         ] {
-            let files = [
-                ("Procfile", procfile),
-                ("notes.py", NOTES),
-                (".python-version", "3"),
-            ];
+            let files = [("Procfile", procfile), ("notes.py", NOTES), (".python-version", "3")];
 
             let output = deploy(&dev, name, &files).await?.success()?.stderr;
 
-            assert_has(
-                &output,
-                &[
-                    &format!("keeping `{path}`, where"),
-                    "all instances run on one machine",
-                ],
-            );
+            assert_has(&output, &[&format!("keeping `{path}`, where"), "all instances run on one machine"]);
             dev.get(&DevProcess::host(name), "/add").await?;
             deploy(&dev, name, &files).await?.success()?;
             assert_eq!(body(&dev, name).await?, "1");

@@ -21,23 +21,13 @@ def application(_, respond):
 ";
 
 fn write_threaded(dev: &DevProcess, source: &str) -> Result<String> {
-    write(
-        dev,
-        "shop",
-        &[
-            ("requirements.txt", "gunicorn\n"),
-            ("app.py", source),
-            ("gunicorn.py", "workers = 1\n"),
-        ],
-    )
+    write(dev, "shop", &[("requirements.txt", "gunicorn\n"), ("app.py", source), ("gunicorn.py", "workers = 1\n")])
 }
 
 async fn sends_its_mail(dev: &DevProcess) -> Result<()> {
-    eventually("the thread has sent a mail", async || {
-        body(dev, "shop").await.ok().filter(|page| page == "sent")
-    })
-    .await
-    .map(drop)
+    eventually("the thread has sent a mail", async || body(dev, "shop").await.ok().filter(|page| page == "sent"))
+        .await
+        .map(drop)
 }
 
 /// H1
@@ -50,12 +40,8 @@ async fn postinstall_runs_once_in_each_build_also_with_cached_packages() -> Resu
     let server = "const read = require('fs').readFileSync;
         require('http').createServer((_, out) => out.end(`${read('node_modules/client')}${read('runs')}`)).listen(process.env.PORT)";
     let lock = r#"{"lockfileVersion": 3, "packages": {"": {}}}"#;
-    let files = [
-        ("package.json", package),
-        ("package-lock.json", lock),
-        ("generate.sh", generate),
-        ("server.js", server),
-    ];
+    let files =
+        [("package.json", package), ("package-lock.json", lock), ("generate.sh", generate), ("server.js", server)];
     let project = write(&dev, "shop", &files)?;
 
     for schema in ["first", "second", "third"] {
@@ -63,21 +49,14 @@ async fn postinstall_runs_once_in_each_build_also_with_cached_packages() -> Resu
         let output = dev.pm(&["deploy", &project]).await?.success()?;
 
         assert_eq!(body(&dev, "shop").await?, format!("{schema}+"));
-        assert_eq!(
-            output.stderr.contains("node_modules is as it was"),
-            schema != "first",
-            "{output:?}"
-        );
+        assert_eq!(output.stderr.contains("node_modules is as it was"), schema != "first", "{output:?}");
     }
 
     // This script fails if it meets its own earlier result.
     write(
         &dev,
         "shop",
-        &[(
-            "generate.sh",
-            "set -e; set -C; mkdir -p node_modules; echo -n fourth >node_modules/client; : >>runs",
-        )],
+        &[("generate.sh", "set -e; set -C; mkdir -p node_modules; echo -n fourth >node_modules/client; : >>runs")],
     )?;
     dev.pm(&["deploy", &project]).await?.success()?;
     assert_eq!(body(&dev, "shop").await?, "fourth");
@@ -95,10 +74,7 @@ async fn gunicorn_workers_have_their_threads_and_a_broken_import_is_refused() ->
     sends_its_mail(&dev).await?;
 
     // The delay is part of the test: without the import check, Gunicorn would listen while this import still runs.
-    write_threaded(
-        &dev,
-        &format!("import time; time.sleep(1); import stripe\n{THREADED}"),
-    )?;
+    write_threaded(&dev, &format!("import time; time.sleep(1); import stripe\n{THREADED}"))?;
     let refused = dev.pm(&["deploy", &project]).await?.failure()?;
     assert_has(&refused.stderr, &["No module named 'stripe'"]);
     sends_its_mail(&dev).await?;
@@ -106,14 +82,9 @@ async fn gunicorn_workers_have_their_threads_and_a_broken_import_is_refused() ->
     // The client of format 6 falls back by one generation only.
     let old = Released::SIXTH.program(dev.directory())?;
     write_threaded(&dev, THREADED)?;
-    let older = PmOutput::run_program(&old, &dev.config_home(), &["deploy", &project])
-        .await?
-        .success()?;
+    let older = PmOutput::run_program(&old, &dev.config_home(), &["deploy", &project]).await?.success()?;
     assert_has(&older.stderr, &["gunicorn --preload"]);
-    assert_has(
-        &pm_line(&dev, "env list shop").await?.stdout,
-        &["PAASMAKER_RULES"],
-    );
+    assert_has(&pm_line(&dev, "env list shop").await?.stdout, &["PAASMAKER_RULES"]);
 
     pm_line(&dev, "env set shop PAASMAKER_PLAN=4").await?;
     dev.pm(&["deploy", &project]).await?.success()?;

@@ -21,8 +21,7 @@ async fn kill_client(dev: &DevProcess, line: &str, step: StepName) -> Result<Job
         let mut jobs = jobs(dev).await.ok()?.into_iter();
         jobs.find(|job| {
             let mut steps = job.steps.iter();
-            let is_own =
-                Some(job.id) > newest && job.parent.is_none() && job.kind != JobKind::Backup;
+            let is_own = Some(job.id) > newest && job.parent.is_none() && job.kind != JobKind::Backup;
             is_own && steps.any(|own| own.name == step && own.started.is_some())
         })
     });
@@ -44,10 +43,7 @@ async fn interrupt(dev: &mut DevProcess, line: &str, step: StepName) -> Result<(
         job.state.is_final().then_some(job)
     });
     let job = ended.await.with_context(|| format!("{line} at {step:?}"))?;
-    ensure!(
-        job.state == JobState::Succeeded,
-        "{line} at {step:?}: {job:#?}"
-    );
+    ensure!(job.state == JobState::Succeeded, "{line} at {step:?}: {job:#?}");
     Ok(())
 }
 
@@ -56,10 +52,7 @@ async fn return_to_a_point_finishes() -> Result<()> {
     let (mut dev, shop) = shop_with_files().await?;
     protect(&dev, "shop").await?;
     shop.file("index.html", "new")?;
-    shop.file(
-        "start",
-        "rm -f uploads/a; touch uploads/migrated; exec busybox httpd -f -p $PORT",
-    )?;
+    shop.file("start", "rm -f uploads/a; touch uploads/migrated; exec busybox httpd -f -p $PORT")?;
     // The earlier release does not start on this data, so the return stops the application.
     for step in [StepName::Promote, StepName::Restore, StepName::Start] {
         deploy(&dev, &shop).await?;
@@ -80,21 +73,12 @@ async fn clone_and_restore_to_a_time_finish() -> Result<()> {
     let services = serde_json::json!([{ "name": "db", "plugin": "paasmaker.service.postgres" }]);
     deploy(&dev, copy.set("/services", services)?).await?;
     for (order, step) in [(8, StepName::BackUp), (9, StepName::Restore)] {
-        run(
-            &dev,
-            &format!("sql 'UPDATE orders SET \"?column?\" = {order}'"),
-        )
-        .await?;
+        run(&dev, &format!("sql 'UPDATE orders SET \"?column?\" = {order}'")).await?;
         let before = wall_clock();
 
         interrupt(&mut dev, "service clone shop copy db --yes", step).await?;
         run(&dev, "sql 'DELETE FROM orders'").await?;
-        interrupt(
-            &mut dev,
-            &format!("service restore shop db --to {before} --yes"),
-            step,
-        )
-        .await?;
+        interrupt(&mut dev, &format!("service restore shop db --to {before} --yes"), step).await?;
 
         let cloned = pm_line(&dev, "service shell copy db <<< TABLE orders;").await?;
         assert!(cloned.stdout.contains(&order.to_string()), "{cloned:?}");
@@ -109,10 +93,7 @@ async fn clone_and_restore_to_a_time_finish() -> Result<()> {
 async fn interrupted_commands_can_be_repeated_at_once() -> Result<()> {
     let dev = shop_with_data().await?;
     let file = |name: &str| dev.directory().join(name).display().to_string();
-    std::fs::write(
-        file("dump"),
-        pm_line(&dev, "service export shop db").await?.stdout,
-    )?;
+    std::fs::write(file("dump"), pm_line(&dev, "service export shop db").await?.stdout)?;
     run(&dev, "sql 'DELETE FROM orders'").await?;
     let restore = format!("service restore shop db --file {} --yes", file("dump"));
     std::fs::write(file(".cluster.tar.partial"), "keys")?;
@@ -140,11 +121,7 @@ async fn first_start_is_corrected_and_keeps_its_database() -> Result<()> {
     let server = "import http.server as http, os, sqlite3
 sqlite3.connect(os.extsep.join(['notes', 'db'])).execute('create table if not exists notes (id)')
 getattr(http, 'HTTPServer')(('', 39000 + 418), http.SimpleHTTPRequestHandler).serve_forever()";
-    let files = [
-        ("Procfile", "web: python3 web.py"),
-        ("web.py", server),
-        ("index.html", "up"),
-    ];
+    let files = [("Procfile", "web: python3 web.py"), ("web.py", server), ("index.html", "up")];
     for (name, step) in [("early", StepName::Start), ("late", StepName::Observe)] {
         let line = format!("deploy {}", write(&dev, name, &files)?);
 

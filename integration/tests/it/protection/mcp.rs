@@ -26,11 +26,7 @@ async fn run_agent(dev: &DevProcess, script: &str, project: &TestApp) -> Result<
 async fn agent_fixes_a_broken_project_and_cannot_delete_a_protected_one() -> Result<()> {
     require(&[need::BUSYBOX]);
     let dev = DevProcess::start().await?;
-    deploy(
-        &dev,
-        &TestApp::command("shop", "busybox httpd -f -p %(port)d")?,
-    )
-    .await?;
+    deploy(&dev, &TestApp::command("shop", "busybox httpd -f -p %(port)d")?).await?;
     protect(&dev, "shop").await?;
     let blog = TestApp::command("blog", "sh start")?;
     blog.file("index.html", "fixed")?;
@@ -40,12 +36,7 @@ async fn agent_fixes_a_broken_project_and_cannot_delete_a_protected_one() -> Res
 
     assert_eq!(body(&dev, "blog").await?, "fixed");
     assert!(dev.application("shop").await?.current.is_some());
-    assert!(
-        dev.get("paasmaker.localhost", "/llms.txt")
-            .await?
-            .text()
-            .contains("# Protecting an application")
-    );
+    assert!(dev.get("paasmaker.localhost", "/llms.txt").await?.text().contains("# Protecting an application"));
     dev.mark_passed();
     Ok(())
 }

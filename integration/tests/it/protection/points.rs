@@ -6,9 +6,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use testing::{need, require};
 
-use super::{
-    PASSWORD, TOKEN, approve, attempt, protect, run, shop_with_data, undo_command, with_approval,
-};
+use super::{PASSWORD, TOKEN, approve, attempt, protect, run, shop_with_data, undo_command, with_approval};
 use crate::support::{body, deploy, pm_line};
 
 /// A shop that does not start if its files are from a newer release.
@@ -17,10 +15,7 @@ pub(super) async fn shop_with_files() -> Result<(DevProcess, TestApp)> {
     let dev = DevProcess::start().await?;
     let mut shop = TestApp::command("shop", "sh start")?;
     shop.file("index.html", "old")?;
-    shop.file(
-        "start",
-        "test ! -e uploads/migrated && exec busybox httpd -f -p $PORT",
-    )?;
+    shop.file("start", "test ! -e uploads/migrated && exec busybox httpd -f -p $PORT")?;
     deploy(&dev, shop.set("/application/keep", json!(["uploads"]))?).await?;
     run(&dev, "echo photo >uploads/a").await?;
     Ok((dev, shop))
@@ -28,9 +23,7 @@ pub(super) async fn shop_with_files() -> Result<(DevProcess, TestApp)> {
 
 /// Runs the only command that an operation has printed for undoing it.
 async fn undo(dev: &DevProcess, output: &PmOutput) -> Result<()> {
-    pm_line(dev, &format!("{} --yes", undo_command(output)?))
-        .await
-        .map(drop)
+    pm_line(dev, &format!("{} --yes", undo_command(output)?)).await.map(drop)
 }
 
 #[tokio::test]
@@ -38,10 +31,7 @@ async fn release_that_cannot_start_on_the_damaged_data_is_restored() -> Result<(
     let (dev, shop) = shop_with_files().await?;
     protect(&dev, "shop").await?;
     shop.file("index.html", "new")?;
-    shop.file(
-        "start",
-        "rm -f uploads/a; touch uploads/migrated; exec busybox httpd -f -p $PORT",
-    )?;
+    shop.file("start", "rm -f uploads/a; touch uploads/migrated; exec busybox httpd -f -p $PORT")?;
     deploy(&dev, &shop).await?;
     // After another release, the first one is no longer warm.
     pm_line(&dev, "env set shop MODE=evil").await?;
@@ -66,10 +56,7 @@ async fn restore_prints_one_command_that_brings_back_the_latest_writes() -> Resu
 
     assert_eq!(run(&dev, "cat uploads/a; echo $MODE").await?, "photo\n\n");
     undo(&dev, &restored).await?;
-    assert_eq!(
-        run(&dev, "cat uploads/a; echo $MODE").await?,
-        "newer\nnew\n"
-    );
+    assert_eq!(run(&dev, "cat uploads/a; echo $MODE").await?, "newer\nnew\n");
     dev.mark_passed();
     Ok(())
 }
@@ -102,14 +89,9 @@ async fn point_whose_only_backup_was_deleted_is_refused() -> Result<()> {
     let number = shop.services[0].backups[0].number;
     with_approval(&dev, &format!("service backup shop kept --delete {number}")).await?;
 
-    let refused = attempt(&dev, "protect shop --restore 1 --yes")
-        .await?
-        .failure()?;
+    let refused = attempt(&dev, "protect shop --restore 1 --yes").await?.failure()?;
 
-    assert!(
-        refused.stderr.contains("no earlier release or data"),
-        "{refused:?}"
-    );
+    assert!(refused.stderr.contains("no earlier release or data"), "{refused:?}");
     dev.mark_passed();
     Ok(())
 }
@@ -119,10 +101,7 @@ async fn restore_with_a_warning_needs_one_approval_and_serves_until_then() -> Re
     let (dev, mut shop) = shop_with_files().await?;
     protect(&dev, "shop").await?;
     shop.file("index.html", "new")?;
-    shop.file(
-        "start",
-        "touch uploads/migrated; exec busybox httpd -f -p $PORT",
-    )?;
+    shop.file("start", "touch uploads/migrated; exec busybox httpd -f -p $PORT")?;
     let exports = json!([{ "name": "exports", "plugin": "paasmaker.service.filesystem" }]);
     deploy(&dev, shop.set("/services", exports)?).await?;
     let restore = "protect shop --restore 1 --yes";
@@ -147,37 +126,21 @@ async fn point_is_restored_after_one_of_its_services_was_deleted() -> Result<()>
     shop.set("/application/keep", json!(["uploads"]))?;
     with_approval(&dev, &format!("deploy {} --yes", shop.argument()?)).await?;
     let too_early = with_approval(&dev, "service delete shop db --yes").await;
-    assert!(
-        format!("{too_early:?}").contains("`pm release stop shop 1`"),
-        "{too_early:?}"
-    );
+    assert!(format!("{too_early:?}").contains("`pm release stop shop 1`"), "{too_early:?}");
     pm_line(&dev, "release stop shop 1").await?;
     with_approval(&dev, "service delete shop db --yes").await?;
 
     let restored = pm_line(&dev, "protect shop --restore 1 --yes").await?;
 
-    assert!(
-        restored.stderr.contains("`db` was deleted") && !restored.stdout.contains("`db`"),
-        "{restored:?}"
-    );
+    assert!(restored.stderr.contains("`db` was deleted") && !restored.stdout.contains("`db`"), "{restored:?}");
     let shown = pm_line(&dev, "service show shop db").await?.stdout;
     let row = shown.lines().find(|line| line.contains("delet"));
-    let number = row
-        .and_then(|row| row.split_whitespace().next())
-        .context(shown.clone())?;
-    pm_line(
-        &dev,
-        &format!("service restore shop db --backup {number} --yes"),
-    )
-    .await
-    .context(shown.clone())?;
+    let number = row.and_then(|row| row.split_whitespace().next()).context(shown.clone())?;
+    pm_line(&dev, &format!("service restore shop db --backup {number} --yes")).await.context(shown.clone())?;
     // The new database has the same name, but not the archive of the point.
     let again = pm_line(&dev, "protect shop --restore 1 --yes").await?;
     assert!(again.stderr.contains("`db` was deleted"), "{again:?}");
-    assert_eq!(
-        run(&dev, "cat uploads/a; sql 'TABLE orders'").await?,
-        "photo\n7\n"
-    );
+    assert_eq!(run(&dev, "cat uploads/a; sql 'TABLE orders'").await?, "photo\n7\n");
     dev.mark_passed();
     Ok(())
 }
@@ -197,16 +160,11 @@ async fn each_command_that_can_write_names_its_point() -> Result<()> {
     ] {
         let output = pm_line(&dev, line).await?;
 
-        assert!(
-            output.stderr.contains("`pm protect shop --restore "),
-            "{line}: {output:?}"
-        );
+        assert!(output.stderr.contains("`pm protect shop --restore "), "{line}: {output:?}");
     }
     let status = pm_line(&dev, "status shop --format json").await?.stdout;
     let status: Value = serde_json::from_str(&status)?;
-    let points = status["protection"]["points"]
-        .as_array()
-        .context("it lists the points")?;
+    let points = status["protection"]["points"].as_array().context("it lists the points")?;
     assert!(points.len() >= 5 && status["name"] == "shop", "{status}");
     dev.mark_passed();
     Ok(())
@@ -219,15 +177,8 @@ async fn console_waits_for_the_backup_of_a_point_and_restores_it() -> Result<()>
     // This backup takes longer than one request to the API waits.
     run(&dev, "head -c 40000000 /dev/urandom >uploads/video").await?;
     protect(&dev, "shop").await?;
-    let pages = format!(
-        "http://{}/apps/{}",
-        dev.router()?,
-        dev.application("shop").await?.id
-    );
-    let client = reqwest::Client::builder()
-        .no_proxy()
-        .redirect(reqwest::redirect::Policy::none())
-        .build()?;
+    let pages = format!("http://{}/apps/{}", dev.router()?, dev.application("shop").await?.id);
+    let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build()?;
     let send = |method, page: &str, form: &'static str| {
         client
             .request(method, format!("{pages}/{page}").trim_end_matches('/'))
@@ -243,23 +194,13 @@ async fn console_waits_for_the_backup_of_a_point_and_restores_it() -> Result<()>
 
     assert_eq!(restarted.status(), StatusCode::SEE_OTHER);
     let page = send(Method::GET, "protection", "").await?.text().await?;
-    assert!(
-        page.contains("Point 1") && page.contains("asked to restart"),
-        "{page}"
-    );
+    assert!(page.contains("Point 1") && page.contains("asked to restart"), "{page}");
     run(&dev, "rm uploads/video; echo newer >uploads/a").await?;
     attempt(&dev, "app delete shop --yes").await?.failure()?;
     let overview = send(Method::GET, "", "").await?.text().await?;
-    assert!(
-        overview.contains("wants to delete the application"),
-        "{overview}"
-    );
+    assert!(overview.contains("wants to delete the application"), "{overview}");
     let restored = send(Method::POST, "protection/restore", "point=1&no_data=false").await?;
-    let job = restored.headers()["location"]
-        .to_str()?
-        .rsplit('/')
-        .next()
-        .context("it leads to the job")?;
+    let job = restored.headers()["location"].to_str()?.rsplit('/').next().context("it leads to the job")?;
     pm_line(&dev, &format!("job follow {job}")).await?;
     assert_eq!(run(&dev, "cat uploads/a").await?, "photo\n");
     dev.mark_passed();
@@ -269,9 +210,7 @@ async fn console_waits_for_the_backup_of_a_point_and_restores_it() -> Result<()>
 /// Deploys an application that serves nothing, with one more entry in its manifest.
 async fn deploy_with(dev: &DevProcess, name: &str, pointer: &str, value: Value) -> Result<()> {
     let mut application = TestApp::command(name, "busybox httpd -f -p %(port)d")?;
-    deploy(dev, application.set(pointer, value)?)
-        .await
-        .map(drop)
+    deploy(dev, application.set(pointer, value)?).await.map(drop)
 }
 
 #[tokio::test]
@@ -304,8 +243,7 @@ async fn undo_brings_back_the_database_that_an_attached_name_stood_for() -> Resu
 
 /// B7
 #[tokio::test]
-async fn lender_is_rewound_for_the_migrations_of_a_borrower_but_not_for_its_settings() -> Result<()>
-{
+async fn lender_is_rewound_for_the_migrations_of_a_borrower_but_not_for_its_settings() -> Result<()> {
     let dev = shop_with_data().await?;
     let release = json!({ "instance": "web", "commands": ["true"] });
     deploy_with(&dev, "worker", "/application/release", release).await?;
@@ -333,11 +271,7 @@ async fn what_no_point_can_hold_needs_one_approval() -> Result<()> {
     assert_eq!(run(&dev, "ls uploads").await?, "a\n");
     pm_line(&dev, "service create shop queue --plugin redis").await?;
 
-    for line in [
-        "workspace set default --env REGION=south",
-        "notify remove 1",
-        "run shop -- true",
-    ] {
+    for line in ["workspace set default --env REGION=south", "notify remove 1", "run shop -- true"] {
         with_approval(&dev, line).await?;
     }
 

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use common::api::{
-    Endpoint, NoQuery, applications, backups, crons, definitions, documents, domains, imports,
-    keep, log_drains, notifications, protection, repositories, rules, runs, services, settings,
-    upgrades,
+    Endpoint, NoQuery, applications, backups, crons, definitions, documents, domains, imports, keep, log_drains,
+    notifications, protection, repositories, rules, runs, services, settings, upgrades,
 };
 use integration::{DevProcess, PmOutput, TestApp, eventually};
 use serde_json::{Value, json};
@@ -18,8 +17,7 @@ use crate::support::{deploy, pm_line};
 
 /// The number of tests that share the operations.
 const SHARES: usize = 8;
-const CONNECT: &str =
-    "repository connect shop {forge} --user {user} --branch none{N} --detach <<< {password}";
+const CONNECT: &str = "repository connect shop {forge} --user {user} --branch none{N} --detach <<< {password}";
 const DEPLOY: &str = "deploy {shop} --yes";
 const TRY: &str = "deploy {shop} --no-promote --yes";
 const ADD_CRON: &str = "cron add shop task{N} @daily --uri /9{N}";
@@ -111,8 +109,7 @@ impl Shop {
         code.file("shop.py", include_str!("shop.py"))?;
         code.file("code", "first")?;
         code.set("/application/keep", json!(["uploads"]))?;
-        let stock =
-            json!({"STOCK": "{hostname} {port} {username} {database}", "MYSQL_PWD": "{password}"});
+        let stock = json!({"STOCK": "{hostname} {port} {username} {database}", "MYSQL_PWD": "{password}"});
         let services = json!([
             {"name": "db", "plugin": "paasmaker.service.postgres", "env": {"ORDERS": "{url}"}},
             {"name": "stock", "plugin": "paasmaker.service.mysql", "env": stock},
@@ -121,26 +118,13 @@ impl Shop {
         pm_line(&dev, "env set shop KEY <<< first").await?;
         protect(&dev, "shop").await?;
         let forge = Forge::start(&dev).await?;
-        Ok(Self {
-            dev,
-            code,
-            forge,
-            counter: 0,
-            orders: String::new(),
-            history: Vec::new(),
-        })
+        Ok(Self { dev, code, forge, counter: 0, orders: String::new(), history: Vec::new() })
     }
 
     /// Creates the other applications that a command needs.
     async fn prepare_for(&self, line: &str) -> Result<()> {
-        if line.starts_with("--workspace test")
-            && pm_line(&self.dev, "workspace create test").await.is_ok()
-        {
-            pm_line(
-                &self.dev,
-                &format!("--workspace test deploy {}", self.code.argument()?),
-            )
-            .await?;
+        if line.starts_with("--workspace test") && pm_line(&self.dev, "workspace create test").await.is_ok() {
+            pm_line(&self.dev, &format!("--workspace test deploy {}", self.code.argument()?)).await?;
         } else if line.contains("lender") {
             let mut lender = TestApp::site("lender", "")?;
             let lent = json!([{"name": "lent", "plugin": "paasmaker.service.postgres"}]);
@@ -151,18 +135,9 @@ impl Shop {
 
     async fn fill(&self, line: &str, number: u32) -> Result<String> {
         let (client, application) = (self.dev.client()?, self.dev.application("shop").await?);
-        let mut points = client
-            .get(&protection::VIEW, application.id, &NoQuery {})
-            .await?
-            .points;
-        let mut drains = client
-            .get(&log_drains::LIST, application.id, &NoQuery {})
-            .await?;
-        let release = application
-            .versions
-            .iter()
-            .map(|version| version.number)
-            .max();
+        let mut points = client.get(&protection::VIEW, application.id, &NoQuery {}).await?.points;
+        let mut drains = client.get(&log_drains::LIST, application.id, &NoQuery {}).await?;
+        let release = application.versions.iter().map(|version| version.number).max();
         self.code.file("code", &format!("code{number}"))?;
         let values = [
             ("{N}", number.to_string()),
@@ -171,21 +146,10 @@ impl Shop {
             ("{user}", USER.to_owned()),
             ("{password}", FORGE_PASSWORD.to_owned()),
             ("{release}", release.unwrap_or_default().to_string()),
-            (
-                "{point}",
-                points.pop().unwrap_or_default().number.to_string(),
-            ),
-            (
-                "{drain}",
-                drains
-                    .pop()
-                    .map(|drain| drain.id.to_string())
-                    .unwrap_or_default(),
-            ),
+            ("{point}", points.pop().unwrap_or_default().number.to_string()),
+            ("{drain}", drains.pop().map(|drain| drain.id.to_string()).unwrap_or_default()),
         ];
-        Ok(values.iter().fold(line.to_owned(), |line, (name, value)| {
-            line.replace(name, value)
-        }))
+        Ok(values.iter().fold(line.to_owned(), |line, (name, value)| line.replace(name, value)))
     }
 
     /// Runs a command, with an approval if it needs one, and waits until nothing else runs.
@@ -210,14 +174,9 @@ impl Shop {
     async fn visit(&mut self, path: &str) -> Result<Snapshot> {
         let rules = self.dev.application("shop").await?.routing.join("\n");
         let definition = pm_line(&self.dev, "app export shop").await?.stdout + &rules;
-        let is_closed = ["stopped", "maintenance", "web: 0"]
-            .iter()
-            .any(|word| definition.contains(word));
+        let is_closed = ["stopped", "maintenance", "web: 0"].iter().any(|word| definition.contains(word));
         if is_closed {
-            return Ok(Snapshot {
-                definition,
-                page: None,
-            });
+            return Ok(Snapshot { definition, page: None });
         }
         let text = eventually("the shop serves a page", async || {
             let response = self.dev.get(&DevProcess::host("shop"), "/").await.ok()?;
@@ -227,10 +186,7 @@ impl Shop {
         let text = self.dev.get(&DevProcess::host("shop"), path).await?.text();
         let (code, orders) = text.split_once('\n').context(text.clone())?;
         orders.clone_into(&mut self.orders);
-        Ok(Snapshot {
-            definition,
-            page: Some((code.to_owned(), orders.to_owned())),
-        })
+        Ok(Snapshot { definition, page: Some((code.to_owned(), orders.to_owned())) })
     }
 
     async fn order(&mut self) -> Result<Snapshot> {
@@ -242,8 +198,7 @@ impl Shop {
     async fn operate(&mut self, line: &str) -> Result<(String, Snapshot)> {
         let before = self.order().await?;
         let entry = (undo_command(&self.run(line).await?)?, before);
-        self.history
-            .extend(entry.1.page.is_some().then(|| entry.clone()));
+        self.history.extend(entry.1.page.is_some().then(|| entry.clone()));
         Ok(entry)
     }
 
@@ -251,9 +206,7 @@ impl Shop {
         // A command that changes nothing has no undo of its own.
         let present = self.order().await?;
         let output = self.run(&format!("{command} --yes")).await?;
-        let redo = undo_command(&output)
-            .ok()
-            .filter(|_| present.page.is_some());
+        let redo = undo_command(&output).ok().filter(|_| present.page.is_some());
         self.history.extend(redo.map(|command| (command, present)));
         let mut wanted = before.page;
         if let Some((_, orders)) = wanted.as_mut().filter(|_| command.contains("--no-data")) {
@@ -262,12 +215,7 @@ impl Shop {
 
         let after = self.visit("/").await?;
 
-        ensure!(
-            after.definition == before.definition,
-            "{}\nis not\n{}",
-            after.definition,
-            before.definition
-        );
+        ensure!(after.definition == before.definition, "{}\nis not\n{}", after.definition, before.definition);
         ensure!(after.page == wanted, "{:?} is not {wanted:?}", after.page);
         if wanted.is_none() {
             self.run("start shop").await?;
@@ -290,17 +238,9 @@ async fn undo_is_whole(share: usize) -> Result<()> {
                 shop.run(&shop.fill(line, number).await?).await?;
             }
             let undo = shop.operate(&shop.fill(last, number).await?).await?;
-            shop.undo(undo)
-                .await
-                .with_context(|| format!("seed {seed}: {last}"))?;
-            if let Some(earlier) = random
-                .choice(&shop.history)
-                .filter(|_| random.bool())
-                .cloned()
-            {
-                shop.undo(earlier)
-                    .await
-                    .with_context(|| format!("seed {seed}: an earlier undo"))?;
+            shop.undo(undo).await.with_context(|| format!("seed {seed}: {last}"))?;
+            if let Some(earlier) = random.choice(&shop.history).filter(|_| random.bool()).cloned() {
+                shop.undo(earlier).await.with_context(|| format!("seed {seed}: an earlier undo"))?;
             }
         }
         shop.dev.mark_passed();
@@ -332,17 +272,12 @@ mod gate {
         for (path, methods) in paths {
             let methods = methods.as_object().into_iter().flatten();
             let with_points = methods.filter(|(_, operation)| {
-                operation["x-protection"]
-                    .as_str()
-                    .is_some_and(|name| name.starts_with("point"))
+                operation["x-protection"].as_str().is_some_and(|name| name.starts_with("point"))
             });
-            listed
-                .extend(with_points.map(|(method, _)| format!("{} {path}", method.to_uppercase())));
+            listed.extend(with_points.map(|(method, _)| format!("{} {path}", method.to_uppercase())));
         }
 
-        let covered = OPERATIONS
-            .iter()
-            .map(|((method, path), _)| format!("{method} {path}"));
+        let covered = OPERATIONS.iter().map(|((method, path), _)| format!("{method} {path}"));
         assert_eq!(listed, covered.collect());
         dev.mark_passed();
         Ok(())

@@ -22,22 +22,13 @@ pub(super) struct Scenario {
 impl Scenario {
     pub(super) async fn start(kind: &str, option: &str) -> Result<Self> {
         let intervals = "repository_poll=1000,repository_checks=1000";
-        let dev = DevProcess::start_with(DevOptions {
-            intervals,
-            ..DevOptions::default()
-        })
-        .await?;
+        let dev = DevProcess::start_with(DevOptions { intervals, ..DevOptions::default() }).await?;
         let forge = Forge::start(&dev).await?;
         let api = json!({ "kind": kind, "statuses": [job(&newest(&forge)?, 0, "success")] });
         fs::write(forge.directory.join("api.json"), api.to_string())?;
         let hook = connect(&dev, &forge, &[option]).await?;
         wait_for_body(&dev, "first").await?;
-        Ok(Self {
-            dev,
-            forge,
-            hook,
-            api,
-        })
+        Ok(Self { dev, forge, hook, api })
     }
 
     pub(super) fn set(&mut self, key: &str, value: Value) -> Result<()> {
@@ -67,10 +58,8 @@ impl Scenario {
             log.map(|log| log.matches(&format!("sha={commit}&page=1&")).count())
         };
         let before = looks()?;
-        eventually("the cluster has looked three times", || async {
-            (looks().ok()? >= before + 3).then_some(())
-        })
-        .await?;
+        eventually("the cluster has looked three times", || async { (looks().ok()? >= before + 3).then_some(()) })
+            .await?;
         assert_eq!(body(&self.dev, "shop").await?, "first");
         Ok(())
     }
@@ -113,10 +102,7 @@ async fn commit_waits_for_a_workflow_without_jobs_and_not_for_a_replaced_run() -
 
     github.set("runs", json!([workflow(&commit, 1, None)]))?;
     github.shows("workflow CI").await?;
-    github.set(
-        "statuses",
-        json!([{ "sha": commit, "context": "lint", "state": "success" }]),
-    )?;
+    github.set("statuses", json!([{ "sha": commit, "context": "lint", "state": "success" }]))?;
     github.holds(&commit).await?;
 
     // The canceled job is on the second page.
@@ -125,10 +111,7 @@ async fn commit_waits_for_a_workflow_without_jobs_and_not_for_a_replaced_run() -
     github.set("check_runs", json!(jobs))?;
     github.shows("has failed its checks: tests").await?;
 
-    let runs = [
-        workflow(&commit, 2, Some("success")),
-        workflow(&commit, 1, Some("cancelled")),
-    ];
+    let runs = [workflow(&commit, 2, Some("success")), workflow(&commit, 1, Some("cancelled"))];
     github.set("runs", json!(runs))?;
     github.ends_with("second").await
 }
@@ -136,10 +119,7 @@ async fn commit_waits_for_a_workflow_without_jobs_and_not_for_a_replaced_run() -
 #[tokio::test]
 async fn fine_grained_token_works_once_it_has_the_named_permissions() -> Result<()> {
     let mut github = Scenario::start("github", "--wait-for-checks").await?;
-    github.set(
-        "refuses",
-        json!({ "check_runs": "permission", "runs": "permission" }),
-    )?;
+    github.set("refuses", json!({ "check_runs": "permission", "runs": "permission" }))?;
     let commit = github.push("second").await?;
     github.shows("Actions and Commit statuses").await?;
 
@@ -171,10 +151,7 @@ async fn token_that_cannot_read_workflow_runs_works_until_it_expires() -> Result
 
 #[tokio::test]
 async fn rate_limit_is_not_taken_for_a_missing_permission() -> Result<()> {
-    for refuses in [
-        json!({ "runs": "primary_limit" }),
-        json!({ "check_runs": "secondary_limit" }),
-    ] {
+    for refuses in [json!({ "runs": "primary_limit" }), json!({ "check_runs": "secondary_limit" })] {
         let mut github = Scenario::start("github", "--wait-for-checks").await?;
         github.set("refuses", refuses)?;
 
@@ -196,21 +173,10 @@ async fn commit_waits_for_a_pipeline_without_jobs() -> Result<()> {
 
     gitlab.set("runs", json!([pipeline(&commit, 7, "created")]))?;
     gitlab.set("refuses", json!({}))?;
-    gitlab
-        .shows("is waiting for its checks: pipeline 7")
-        .await?;
+    gitlab.shows("is waiting for its checks: pipeline 7").await?;
 
-    gitlab.set(
-        "statuses",
-        json!([job(&commit, 7, "canceled"), job(&commit, 8, "success")]),
-    )?;
-    gitlab.set(
-        "runs",
-        json!([
-            pipeline(&commit, 8, "success"),
-            pipeline(&commit, 7, "canceled")
-        ]),
-    )?;
+    gitlab.set("statuses", json!([job(&commit, 7, "canceled"), job(&commit, 8, "success")]))?;
+    gitlab.set("runs", json!([pipeline(&commit, 8, "success"), pipeline(&commit, 7, "canceled")]))?;
     gitlab.ends_with("second").await
 }
 
@@ -244,9 +210,7 @@ async fn task_names_the_parent_of_a_commit_without_checks() -> Result<()> {
     for kind in ["github", "gitlab"] {
         scenario.set("kind", json!(kind))?;
         let mut command = Command::new(integration::pm_program()?);
-        command
-            .args(["git", "forge"])
-            .env("PM_FETCH", task.to_string());
+        command.args(["git", "forge"]).env("PM_FETCH", task.to_string());
         command.env("XDG_CONFIG_HOME", scenario.dev.config_home());
         let result: Value = serde_json::from_slice(&command.output().await?.stdout)?;
 
@@ -263,10 +227,7 @@ async fn webhook_of_a_renamed_repository_still_deploys() -> Result<()> {
     github.push("second").await?;
 
     for (name, status) in [("acme/bakery", 422), ("acme/store", 202)] {
-        let response = github
-            .hook
-            .deliver("push", &push_event(name, "main"))
-            .await?;
+        let response = github.hook.deliver("push", &push_event(name, "main")).await?;
         assert_eq!(response.0, status, "{}", response.1);
     }
 

@@ -45,23 +45,16 @@ async fn renewing_a_token_changes_and_deploys_nothing_else() -> Result<()> {
     let hook = connect(&dev, &forge, &PRODUCTION).await?;
     pm_line(&dev, "repository credentials shop <<< expired").await?;
     let refused = dev.pm(&["repository", "fetch", "shop"]).await?.failure()?;
-    assert!(
-        refused.stderr.contains("pm repository credentials"),
-        "{refused:?}"
-    );
+    assert!(refused.stderr.contains("pm repository credentials"), "{refused:?}");
     forge.push("production", "next").await?;
     let before = view(&dev).await?;
 
     let renewed = pm_line(&dev, &format!("repository credentials shop <<< {PASSWORD}")).await?;
 
-    assert!(
-        renewed.stderr.contains("`credentials`: changed"),
-        "{renewed:?}"
-    );
+    assert!(renewed.stderr.contains("`credentials`: changed"), "{renewed:?}");
     assert_eq!(view(&dev).await?, before);
     assert_eq!(body(&dev, "shop").await?, "released");
-    hook.deliver("push", &push_event("acme/shop", "production"))
-        .await?;
+    hook.deliver("push", &push_event("acme/shop", "production")).await?;
     wait_for_body(&dev, "next").await?;
     dev.mark_passed();
     Ok(())

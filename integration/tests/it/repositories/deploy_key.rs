@@ -25,9 +25,7 @@ impl Ssh {
         let (host, key) = (directory.join("host"), directory.join("key"));
         for key in [&host, &key] {
             let mut keygen = Command::new("ssh-keygen");
-            keygen
-                .args(["-q", "-t", "ed25519", "-N", "", "-f"])
-                .arg(key);
+            keygen.args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(key);
             ensure!(keygen.status().await?.success(), "no key was made");
         }
         // It separates its privileges there.
@@ -47,17 +45,9 @@ impl Ssh {
             server.args(["-o", &option]);
         }
         let server = server.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
-        eventually("the server listens", || async {
-            tokio::net::TcpStream::connect(("127.0.0.1", port))
-                .await
-                .ok()
-        })
-        .await?;
-        Ok(Self {
-            port,
-            key,
-            _server: server,
-        })
+        eventually("the server listens", || async { tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok() })
+            .await?;
+        Ok(Self { port, key, _server: server })
     }
 }
 
@@ -76,11 +66,7 @@ async fn repository_is_fetched_with_a_deploy_key() -> Result<()> {
     let keygen = dev.pm(&unknown).await?.success()?.stdout;
     assert!(keygen.contains("ssh-ed25519 "), "{keygen}");
     let refused = dev.pm(&["repository", "fetch", "shop"]).await?.failure()?;
-    assert!(
-        refused.stderr.contains("Permission denied"),
-        "{}",
-        refused.stderr
-    );
+    assert!(refused.stderr.contains("Permission denied"), "{}", refused.stderr);
 
     let key = ssh.key.to_str().context("the name is UTF-8")?;
     let known = [&unknown[..], &["--key", key]].concat();

@@ -57,15 +57,11 @@ impl Gitea {
         }
         let forge = Self {
             url: format!("http://127.0.0.1:{port}"),
-            _server: gitea("web")
-                .stdout(fs::File::create(dev.directory().join(LOG))?)
-                .spawn()?,
+            _server: gitea("web").stdout(fs::File::create(dev.directory().join(LOG))?).spawn()?,
         };
         let repository = json!({ "name": "shop", "private": true, "default_branch": "main" });
-        eventually("Gitea has the repository", || async {
-            forge.send("POST", "/user/repos", &repository).await.ok()
-        })
-        .await?;
+        eventually("Gitea has the repository", || async { forge.send("POST", "/user/repos", &repository).await.ok() })
+            .await?;
         Ok(forge)
     }
 
@@ -74,12 +70,7 @@ impl Gitea {
             .no_proxy()
             .build()?
             .request(method.parse()?, format!("{}/api/v1{path}", self.url));
-        let response = request
-            .basic_auth("ada", Some(PASSWORD))
-            .json(body)
-            .send()
-            .await?
-            .error_for_status()?;
+        let response = request.basic_auth("ada", Some(PASSWORD)).json(body).send().await?.error_for_status()?;
         Ok(serde_json::from_slice(&response.bytes().await?).unwrap_or_default())
     }
 
@@ -90,63 +81,29 @@ impl Gitea {
 
     async fn push_file(&self, name: &str, text: &str) -> Result<String> {
         let path = format!("{REPOSITORY}/contents/{name}");
-        let old = self
-            .send("GET", &path, &Value::Null)
-            .await
-            .unwrap_or_default();
+        let old = self.send("GET", &path, &Value::Null).await.unwrap_or_default();
         let method = if old["sha"].is_null() { "POST" } else { "PUT" };
-        let pushed = self
-            .send(
-                method,
-                &path,
-                &json!({ "content": STANDARD.encode(text), "sha": old["sha"] }),
-            )
-            .await?;
-        Ok(pushed["commit"]["sha"]
-            .as_str()
-            .context("it names the commit")?
-            .to_owned())
+        let pushed = self.send(method, &path, &json!({ "content": STANDARD.encode(text), "sha": old["sha"] })).await?;
+        Ok(pushed["commit"]["sha"].as_str().context("it names the commit")?.to_owned())
     }
 
     async fn set_status(&self, commit: &str, context: &str, state: &str) -> Result<()> {
         let status = json!({ "context": context, "state": state });
-        self.send("POST", &format!("{REPOSITORY}/statuses/{commit}"), &status)
-            .await
-            .map(drop)
+        self.send("POST", &format!("{REPOSITORY}/statuses/{commit}"), &status).await.map(drop)
     }
 
     async fn hooks(&self) -> Result<Vec<Value>> {
-        Ok(serde_json::from_value(
-            self.send("GET", &format!("{REPOSITORY}/hooks"), &Value::Null)
-                .await?,
-        )?)
+        Ok(serde_json::from_value(self.send("GET", &format!("{REPOSITORY}/hooks"), &Value::Null).await?)?)
     }
 
     /// Connects `shop` with a new token, which has this name.
     async fn connect(&self, dev: &DevProcess, token: &str, option: &str) -> Result<String> {
-        let token = self
-            .send(
-                "POST",
-                "/users/ada/tokens",
-                &json!({ "name": token, "scopes": ["write:repository"] }),
-            )
-            .await?;
+        let token =
+            self.send("POST", "/users/ada/tokens", &json!({ "name": token, "scopes": ["write:repository"] })).await?;
         let url = format!("{}/ada/shop.git", self.url);
-        let arguments = [
-            "repository",
-            "connect",
-            "shop",
-            &url,
-            "--user",
-            "ada",
-            option,
-        ];
+        let arguments = ["repository", "connect", "shop", &url, "--user", "ada", option];
         let config = dev.config_home();
-        let output = PmOutput::with_input(
-            &config,
-            &arguments,
-            token["sha1"].as_str().context("it has a secret")?,
-        );
+        let output = PmOutput::with_input(&config, &arguments, token["sha1"].as_str().context("it has a secret")?);
         Ok(output.await?.success()?.stdout)
     }
 }
@@ -154,11 +111,7 @@ impl Gitea {
 async fn start() -> Result<(DevProcess, Gitea)> {
     require(&[need::GITEA]);
     let intervals = "repository_poll=1000,repository_checks=1000";
-    let dev = DevProcess::start_with(DevOptions {
-        intervals,
-        ..DevOptions::default()
-    })
-    .await?;
+    let dev = DevProcess::start_with(DevOptions { intervals, ..DevOptions::default() }).await?;
     let gitea = Gitea::start(&dev).await?;
     Ok((dev, gitea))
 }
@@ -176,48 +129,30 @@ async fn webhook_is_created_and_polls_cover_for_it_without_undoing_a_rollback() 
     let (dev, gitea) = start().await?;
     gitea.push("first").await?;
 
-    assert!(
-        gitea
-            .connect(&dev, "first", "--poll=false")
-            .await?
-            .contains("Gitea has the webhook")
-    );
+    assert!(gitea.connect(&dev, "first", "--poll=false").await?.contains("Gitea has the webhook"));
     gitea.push("by webhook").await?;
     wait_for_body(&dev, "by webhook").await?;
 
     gitea.connect(&dev, "second", "--poll").await?;
     let hooks = gitea.hooks().await?;
     assert_eq!(hooks.len(), 1);
-    gitea
-        .send(
-            "PATCH",
-            &format!("{REPOSITORY}/hooks/{}", hooks[0]["id"]),
-            &json!({ "active": false }),
-        )
-        .await?;
+    gitea.send("PATCH", &format!("{REPOSITORY}/hooks/{}", hooks[0]["id"]), &json!({ "active": false })).await?;
     gitea.push("by poll").await?;
     wait_for_body(&dev, "by poll").await?;
 
-    eventually("it is rolled back", || async {
-        pm_line(&dev, "rollback shop").await.ok()?.success().ok()
-    })
-    .await?;
+    eventually("it is rolled back", || async { pm_line(&dev, "rollback shop").await.ok()?.success().ok() }).await?;
     // The leader looks for due polls every five seconds.
     lasts(Duration::from_secs(11)).await;
     assert_eq!(body(&dev, "shop").await?, "by webhook");
 
-    gitea
-        .send("DELETE", "/users/ada/tokens/second", &Value::Null)
-        .await?;
+    gitea.send("DELETE", "/users/ada/tokens/second", &Value::Null).await?;
     wait_for_reason(&dev, "refused the token").await?;
     pm_line(&dev, "cluster hostname moved.localhost").await?;
     gitea.connect(&dev, "third", "--detach").await?;
     let moved = gitea.hooks().await?;
     assert_eq!(moved.len(), 1);
     assert_ne!(moved[0]["config"]["url"], hooks[0]["config"]["url"]);
-    pm_line(&dev, "repository disconnect shop")
-        .await?
-        .success()?;
+    pm_line(&dev, "repository disconnect shop").await?.success()?;
     assert!(gitea.hooks().await?.is_empty());
     dev.mark_passed();
     Ok(())
@@ -234,9 +169,7 @@ async fn commit_is_deployed_only_once_all_its_checks_have_passed() -> Result<()>
     gitea.set_status(&commit, "tests", "failure").await?;
     // The failed check is on another page than the newest ones.
     for number in 0..60 {
-        gitea
-            .set_status(&commit, &format!("lint {number}"), "success")
-            .await?;
+        gitea.set_status(&commit, &format!("lint {number}"), "success").await?;
     }
     wait_for_reason(&dev, "has failed its checks: tests").await?;
     gitea.set_status(&replaced, "tests", "success").await?;
@@ -264,15 +197,11 @@ async fn corrected_folder_is_deployed_and_later_polls_leave_the_api_alone() -> R
     gitea.connect(&dev, "third", "--wait-for-checks").await?;
 
     wait_for_body(&dev, "corrected").await?;
-    let requests = |path: &str| {
-        fs::read_to_string(dev.directory().join(LOG)).map(|log| log.matches(path).count())
-    };
+    let requests = |path: &str| fs::read_to_string(dev.directory().join(LOG)).map(|log| log.matches(path).count());
     let (checks, polls) = (requests("/status?")?, requests("/info/refs")?);
     // A poll takes two requests, because git first tries without the token.
-    eventually("the cluster has polled twice", || async {
-        (requests("/info/refs").ok()? >= polls + 4).then_some(())
-    })
-    .await?;
+    eventually("the cluster has polled twice", || async { (requests("/info/refs").ok()? >= polls + 4).then_some(()) })
+        .await?;
     assert!(checks > 0 && requests("/status?")? == checks);
     dev.mark_passed();
     Ok(())
@@ -307,9 +236,7 @@ async fn renamed_repository_is_still_deployed_and_a_failure_names_its_new_addres
     let commit = gitea.push("renamed").await?;
     gitea.connect(&dev, "first", "--wait-for-checks").await?;
 
-    gitea
-        .send("PATCH", REPOSITORY, &json!({ "name": "store" }))
-        .await?;
+    gitea.send("PATCH", REPOSITORY, &json!({ "name": "store" })).await?;
     let path = format!("/repos/ada/store/statuses/{commit}");
     let status = json!({ "context": "tests", "state": "success" });
     gitea.send("POST", &path, &status).await?;

@@ -26,18 +26,12 @@ async fn every_view_explains(dev: &DevProcess, cause: HoldCause, reason: &str) -
     for command in ["status", "status --format=json", "status shop", "why shop"] {
         let text = pm_line(dev, command).await?.stdout;
         assert!(text.contains(reason), "{command}: {text}");
-        assert!(
-            text.contains("`pm repository fetch shop`"),
-            "{command}: {text}"
-        );
+        assert!(text.contains("`pm repository fetch shop`"), "{command}: {text}");
     }
     for tab in ["", "/deployments"] {
         let page = console::read(dev, &format!("/apps/{id}{tab}")).await?;
         assert!(page.contains(reason), "{page}");
-        assert!(
-            page.contains(&format!("/apps/{id}/repository/fetch")),
-            "{page}"
-        );
+        assert!(page.contains(&format!("/apps/{id}/repository/fetch")), "{page}");
     }
     Ok(())
 }
@@ -47,22 +41,14 @@ async fn held_commit_is_in_every_view_and_is_announced_once() -> Result<()> {
     let receivers = Receivers::start("127.0.0.1").await?;
     let mut github = Scenario::start("github", "--wait-for-checks").await?;
     let channel = ["webhook", "--app", "shop"];
-    receivers
-        .add(&github.dev.config_home(), "/held", &channel)
-        .await?
-        .success()?;
+    receivers.add(&github.dev.config_home(), "/held", &channel).await?.success()?;
 
     let commit = github.push("second").await?;
     github.set("statuses", json!([job(&commit, 0, "pending")]))?;
     every_view_explains(&github.dev, HoldCause::Waiting, "is waiting for its").await?;
 
     github.set("statuses", json!([job(&commit, 0, "failure")]))?;
-    every_view_explains(
-        &github.dev,
-        HoldCause::FailedChecks,
-        "failed its checks: tests",
-    )
-    .await?;
+    every_view_explains(&github.dev, HoldCause::FailedChecks, "failed its checks: tests").await?;
     receivers.wait_for("/held", "failed its checks").await?;
 
     pm_line(&github.dev, "repository fetch shop").await?;

@@ -24,12 +24,8 @@ async fn shop(dev: &DevProcess, script: &str) -> Result<(Forge, Hook)> {
     pm_line(dev, "env set shop PLACE <<< live-secret").await?;
     let hook = connect(dev, &forge, &["--pull-requests"]).await?;
     let store = "echo 1,ada > uploads/customers";
-    dev.pm(&["run", "shop", "--", "sh", "-c", store])
-        .await?
-        .success()?;
-    dev.pm(&["repository", "previews", "shop", "--scrub", "sh scrub.sh"])
-        .await?
-        .success()?;
+    dev.pm(&["run", "shop", "--", "sh", "-c", store]).await?.success()?;
+    dev.pm(&["repository", "previews", "shop", "--scrub", "sh scrub.sh"]).await?.success()?;
     fs::write(work.join("scrub.sh"), "true")?;
     forge.push("idea", "an idea").await?;
     Ok((forge, hook))
@@ -43,27 +39,18 @@ async fn preview_gets_scrubbed_data_and_its_own_secret_and_follows_a_password() 
     pm_line(&dev, "access password shop customer <<< first-password").await?;
     let http = reqwest::Client::builder().no_proxy().build()?;
     let read = async |path: &str, password: &str| {
-        let request = http
-            .get(format!("http://{}{path}", dev.router()?))
-            .header("host", PREVIEW);
-        let response = request
-            .basic_auth("customer", Some(password))
-            .send()
-            .await?;
+        let request = http.get(format!("http://{}{path}", dev.router()?)).header("host", PREVIEW);
+        let response = request.basic_auth("customer", Some(password)).send().await?;
         anyhow::Ok((response.status().as_u16(), response.text().await?))
     };
 
-    hook.deliver("pull_request", &pull_request_event("opened", "acme/shop"))
-        .await?;
+    hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
     eventually("the branch is deployed", || async {
         (read("/", "first-password").await.ok()?.1 == "an idea").then_some(())
     })
     .await?;
 
-    assert_eq!(
-        read("/place", "first-password").await?.1,
-        "preview-secret\n"
-    );
+    assert_eq!(read("/place", "first-password").await?.1, "preview-secret\n");
     for (workspace, customers) in [("shop-pr-7", "1,anonymous\n"), ("default", "1,ada\n")] {
         let line = format!("--workspace {workspace} run shop -- cat uploads/customers");
         assert_eq!(pm_line(&dev, &line).await?.stdout, customers);
@@ -84,31 +71,22 @@ async fn failing_scrub_deploys_no_branch_and_a_developer_cannot_turn_scrubbing_o
     let dev = DevProcess::start().await?;
     let (_forge, hook) = shop(&dev, "exit 1").await?;
 
-    hook.deliver("pull_request", &pull_request_event("opened", "acme/shop"))
-        .await?;
-    eventually(
-        "the failure is reported, and the copy is deleted",
-        || async {
-            let shown = pm_line(&dev, "repository show shop").await.ok()?.stdout;
-            let workspaces = pm_line(&dev, "workspace list").await.ok()?.stdout;
-            (shown.contains("copy and scrub") && !workspaces.contains("shop-pr-7")).then_some(())
-        },
-    )
+    hook.deliver("pull_request", &pull_request_event("opened", "acme/shop")).await?;
+    eventually("the failure is reported, and the copy is deleted", || async {
+        let shown = pm_line(&dev, "repository show shop").await.ok()?.stdout;
+        let workspaces = pm_line(&dev, "workspace list").await.ok()?.stdout;
+        (shown.contains("copy and scrub") && !workspaces.contains("shop-pr-7")).then_some(())
+    })
     .await?;
     assert_eq!(dev.get(PREVIEW, "/").await?.status, 404);
 
     pm_line(&dev, "repository previews shop --no-data").await?;
-    let created: Value = pm_line(&dev, "token create ci --role developer --format json")
-        .await?
-        .json()?;
+    let created: Value = pm_line(&dev, "token create ci --role developer --format json").await?.json()?;
     let attempt = Command::new(pm_program()?)
         .args(["repository", "previews", "shop", "--scrub", "true"])
         .env("XDG_CONFIG_HOME", dev.config_home())
         .env("PM_URL", dev.api()?)
-        .env(
-            "PM_TOKEN",
-            created["token"].as_str().context("it has a token")?,
-        )
+        .env("PM_TOKEN", created["token"].as_str().context("it has a token")?)
         .output();
     let refusal = PmOutput::from(attempt.await?).failure()?.stderr;
     assert!(refusal.contains("the role `operator`"), "{refusal}");

@@ -25,16 +25,9 @@ impl Mirror {
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        let mut lines =
-            BufReader::new(process.stdout.take().context("the mirror has no output")?).lines();
-        let port = lines
-            .next_line()
-            .await?
-            .context("the mirror did not start")?;
-        Ok(Self {
-            process,
-            url: format!("http://{address}:{port}"),
-        })
+        let mut lines = BufReader::new(process.stdout.take().context("the mirror has no output")?).lines();
+        let port = lines.next_line().await?.context("the mirror did not start")?;
+        Ok(Self { process, url: format!("http://{address}:{port}") })
     }
 
     /// Cuts the way out.

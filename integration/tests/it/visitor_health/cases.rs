@@ -53,36 +53,16 @@ pub(super) struct Case {
     expected: Verdict,
 }
 
-pub(super) const fn bad(
-    name: &'static str,
-    mode: &'static str,
-    setup: Setup,
-    expected: Verdict,
-) -> Case {
-    Case {
-        name,
-        modes: ["good", mode],
-        setup,
-        expected,
-    }
+pub(super) const fn bad(name: &'static str, mode: &'static str, setup: Setup, expected: Verdict) -> Case {
+    Case { name, modes: ["good", mode], setup, expected }
 }
 
 pub(super) const fn good(name: &'static str, modes: [&'static str; 2], setup: Setup) -> Case {
-    Case {
-        name,
-        modes,
-        setup,
-        expected: Verdict::Stays,
-    }
+    Case { name, modes, setup, expected: Verdict::Stays }
 }
 
 /// Deploys the first release of an application.
-pub(super) async fn first_release(
-    dev: &DevProcess,
-    name: &str,
-    mode: &str,
-    setup: Setup,
-) -> Result<TestApp> {
+pub(super) async fn first_release(dev: &DevProcess, name: &str, mode: &str, setup: Setup) -> Result<TestApp> {
     let mut site = TestApp::command(name, "python3 -u server.py")?;
     site.file("server.py", include_str!("server.py"))?;
     site.file("mode", mode)?;
@@ -144,9 +124,7 @@ impl Case {
         if self.setup == Setup::LongPolls {
             visitors.paths = &["/poll"];
         }
-        Ok(visitors
-            .during(Box::pin(self.second_release(dev, &site)))
-            .await)
+        Ok(visitors.during(Box::pin(self.second_release(dev, &site))).await)
     }
 
     async fn second_release(&self, dev: &DevProcess, site: &TestApp) -> Result<()> {
@@ -194,10 +172,7 @@ impl Case {
         }
         ensure!(self.current(dev).await? == 2, "it was rolled back");
         let instances = dev.instances(self.name).await?;
-        ensure!(
-            instances.iter().all(|one| one.restarts == 0),
-            "it was restarted"
-        );
+        ensure!(instances.iter().all(|one| one.restarts == 0), "it was restarted");
         Ok(())
     }
 
@@ -208,9 +183,7 @@ impl Case {
     }
 
     fn check(&self, visits: &Visits) -> Result<()> {
-        let Visits {
-            failed, recovery, ..
-        } = *visits;
+        let Visits { failed, recovery, .. } = *visits;
         match self.expected {
             Verdict::Refused => ensure!(failed == 0, "{failed} requests failed"),
             Verdict::RolledBack => ensure!(recovery < RECOVERY_MAX, "it took {recovery:.1?}"),

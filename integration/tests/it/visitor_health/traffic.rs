@@ -82,11 +82,7 @@ impl Visitors {
             requests: results.len(),
             failed: failures().count(),
             recovery: period.map_or(Duration::ZERO, |(first, last)| last - first + INTERVAL),
-            longest_wait: results
-                .iter()
-                .map(|(_, wait)| *wait)
-                .max()
-                .unwrap_or_default(),
+            longest_wait: results.iter().map(|(_, wait)| *wait).max().unwrap_or_default(),
         };
         (output, visits)
     }

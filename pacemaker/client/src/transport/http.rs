@@ -50,10 +50,7 @@ impl Http {
     /// Without TLS, or with the system's authorities.
     pub(crate) fn plain(endpoints: &[String]) -> Result<Self, Error> {
         let mut builder = user_settings(endpoints);
-        if endpoints
-            .iter()
-            .all(|endpoint| endpoint.starts_with("http://"))
-        {
+        if endpoints.iter().all(|endpoint| endpoint.starts_with("http://")) {
             // Avoids reading all of the system's authorities.
             builder = builder.tls_backend_preconfigured(tls::no_trust_config());
         }
@@ -91,10 +88,7 @@ impl Http {
         let mut pool = connections.pool.lock();
         let generation = connections.tls.generation();
         if pool.0 != generation {
-            *pool = (
-                generation,
-                node_pool(&connections.tls, ExpectedPeer::Pacemaker)?,
-            );
+            *pool = (generation, node_pool(&connections.tls, ExpectedPeer::Pacemaker)?);
         }
         Ok(pool.1.clone())
     }
@@ -106,17 +100,12 @@ pub(crate) fn anonymous_pool(authority: &str) -> Result<reqwest::Client, Error> 
 }
 
 fn trusting(builder: ClientBuilder, authority: &str) -> Result<ClientBuilder, Error> {
-    let config = tls::pinned_config(authority)
-        .map_err(|error| configuration("the authority's certificate", error))?;
+    let config = tls::pinned_config(authority).map_err(|error| configuration("the authority's certificate", error))?;
     Ok(builder.tls_backend_preconfigured(config))
 }
 
 fn user_settings(endpoints: &[String]) -> ClientBuilder {
-    let timeout = if endpoints.len() == 1 {
-        ONLY_CONNECT_TIMEOUT
-    } else {
-        CONNECT_TIMEOUT
-    };
+    let timeout = if endpoints.len() == 1 { ONLY_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
     settings(USER_TCP_TIMEOUT).connect_timeout(timeout)
 }
 
@@ -154,7 +143,5 @@ fn settings(tcp_timeout: Duration) -> ClientBuilder {
 }
 
 pub(crate) fn build(builder: ClientBuilder) -> Result<reqwest::Client, Error> {
-    builder
-        .build()
-        .map_err(|error| configuration("the HTTP client", error))
+    builder.build().map_err(|error| configuration("the HTTP client", error))
 }

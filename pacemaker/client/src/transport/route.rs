@@ -33,21 +33,14 @@ pub(crate) struct Candidate {
 
 impl Route {
     pub(crate) fn new(endpoints: &[String]) -> Result<Self, Error> {
-        let known = KnownEndpoints {
-            endpoints: validate(endpoints)?,
-            preferred: 0,
-        };
-        Ok(Self {
-            known: Arc::new(watch::Sender::new(known)),
-        })
+        let known = KnownEndpoints { endpoints: validate(endpoints)?, preferred: 0 };
+        Ok(Self { known: Arc::new(watch::Sender::new(known)) })
     }
 
     /// Replaces the endpoints. The one that answered last stays preferred if it is among them.
     pub(crate) fn replace(&self, endpoints: &[String]) {
-        let (good, bad): (Vec<_>, Vec<_>) = endpoints
-            .iter()
-            .cloned()
-            .partition(|endpoint| reqwest::Url::parse(endpoint).is_ok());
+        let (good, bad): (Vec<_>, Vec<_>) =
+            endpoints.iter().cloned().partition(|endpoint| reqwest::Url::parse(endpoint).is_ok());
         if !bad.is_empty() {
             tracing::warn!(?bad, "skipped pacemakers whose addresses are not URLs");
         }
@@ -57,10 +50,7 @@ impl Route {
         self.known.send_if_modified(|known| {
             let previous = known.preferred();
             let preferred = endpoints.iter().position(|endpoint| *endpoint == previous);
-            let newer = KnownEndpoints {
-                preferred: preferred.unwrap_or(0),
-                endpoints,
-            };
+            let newer = KnownEndpoints { preferred: preferred.unwrap_or(0), endpoints };
             let is_other = newer != *known;
             *known = newer;
             is_other
@@ -86,10 +76,7 @@ impl Route {
         let (before, from) = known.endpoints.split_at(known.preferred);
         from.iter()
             .chain(before)
-            .map(|endpoint| Candidate {
-                endpoint: endpoint.clone(),
-                preferred: preferred.clone(),
-            })
+            .map(|endpoint| Candidate { endpoint: endpoint.clone(), preferred: preferred.clone() })
             .collect()
     }
 
@@ -121,10 +108,7 @@ impl Route {
 
 impl KnownEndpoints {
     fn preferred(&self) -> String {
-        self.endpoints
-            .get(self.preferred)
-            .cloned()
-            .unwrap_or_default()
+        self.endpoints.get(self.preferred).cloned().unwrap_or_default()
     }
 }
 
@@ -139,12 +123,7 @@ impl SwitchWatcher {
     /// Waits until other requests have switched to another endpoint.
     pub(crate) async fn switched(&mut self) {
         let preferred = &self.preferred;
-        if self
-            .known
-            .wait_for(|known| known.preferred() != *preferred)
-            .await
-            .is_err()
-        {
+        if self.known.wait_for(|known| known.preferred() != *preferred).await.is_err() {
             std::future::pending::<()>().await;
         }
     }
@@ -152,19 +131,12 @@ impl SwitchWatcher {
 
 fn validate(endpoints: &[String]) -> Result<Arc<[String]>, Error> {
     if endpoints.is_empty() {
-        return Err(configuration(
-            "the cluster",
-            "at least one endpoint is needed",
-        ));
+        return Err(configuration("the cluster", "at least one endpoint is needed"));
     }
     for endpoint in endpoints {
         reqwest::Url::parse(endpoint).map_err(|error| configuration(endpoint, error))?;
     }
-    Ok(endpoints
-        .iter()
-        .take(ENDPOINTS_MAX)
-        .map(|endpoint| endpoint.trim_end_matches('/').to_owned())
-        .collect())
+    Ok(endpoints.iter().take(ENDPOINTS_MAX).map(|endpoint| endpoint.trim_end_matches('/').to_owned()).collect())
 }
 
 #[cfg(test)]
@@ -178,10 +150,7 @@ mod tests {
 
     fn order(route: &Route) -> String {
         let candidates = route.candidates();
-        candidates
-            .iter()
-            .map(|candidate| candidate.endpoint.trim_start_matches("http://"))
-            .collect()
+        candidates.iter().map(|candidate| candidate.endpoint.trim_start_matches("http://")).collect()
     }
 
     #[test]
@@ -209,11 +178,7 @@ mod tests {
 
         route.prefer(&candidates[0]);
         let early = std::time::Duration::from_millis(1);
-        assert!(
-            tokio::time::timeout(early, switches.switched())
-                .await
-                .is_err()
-        );
+        assert!(tokio::time::timeout(early, switches.switched()).await.is_err());
         route.prefer(&candidates[1]);
 
         switches.switched().await;

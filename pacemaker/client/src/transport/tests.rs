@@ -41,11 +41,7 @@ impl ScriptedServer {
     }
 }
 
-async fn answer(
-    mut stream: tokio::net::TcpStream,
-    answers: &'static [&'static str],
-    requests: Arc<AtomicUsize>,
-) {
+async fn answer(mut stream: tokio::net::TcpStream, answers: &'static [&'static str], requests: Arc<AtomicUsize>) {
     let mut request = Vec::new();
     loop {
         let mut part = [0; 4_096];
@@ -63,9 +59,7 @@ async fn answer(
             continue;
         }
         request.clear();
-        let index = requests
-            .fetch_add(1, Ordering::SeqCst)
-            .min(answers.len() - 1);
+        let index = requests.fetch_add(1, Ordering::SeqCst).min(answers.len() - 1);
         if answers[index].is_empty() {
             std::future::pending::<()>().await;
         }
@@ -82,10 +76,7 @@ fn transport_to(endpoints: &[&str]) -> Transport {
 
 #[tokio::test]
 async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
-    let (busy, good) = (
-        ScriptedServer::start(&[BUSY]).await,
-        ScriptedServer::start(&[DONE]).await,
-    );
+    let (busy, good) = (ScriptedServer::start(&[BUSY]).await, ScriptedServer::start(&[DONE]).await);
     let transport = transport_to(&["http://127.0.0.1:1", &busy.url, &good.url]);
 
     for _ in 0..3 {
@@ -98,10 +89,7 @@ async fn client_fails_over_to_the_next_pacemaker_and_stays_with_it() {
 
 #[tokio::test]
 async fn busy_pacemakers_are_retried_except_for_reports() {
-    let (one, other) = (
-        ScriptedServer::start(&[BUSY]).await,
-        ScriptedServer::start(&[BUSY, BUSY, DONE]).await,
-    );
+    let (one, other) = (ScriptedServer::start(&[BUSY]).await, ScriptedServer::start(&[BUSY, BUSY, DONE]).await);
     let transport = transport_to(&[&one.url, &other.url]);
 
     let answer: u32 = transport.get("ask", "/", &NoQuery {}).await.unwrap();
@@ -147,10 +135,7 @@ async fn request_fails_immediately_if_the_only_pacemaker_is_unreachable() {
     let started = Instant::now();
     let transport = transport_to(&["http://127.0.0.1:1"]);
 
-    let error = transport
-        .get::<u32>("ask", "/", &NoQuery {})
-        .await
-        .unwrap_err();
+    let error = transport.get::<u32>("ask", "/", &NoQuery {}).await.unwrap_err();
 
     assert!(error.is_unreachable(), "{error}");
     assert!(started.elapsed() < SETTLING_TIMEOUT);
@@ -158,14 +143,10 @@ async fn request_fails_immediately_if_the_only_pacemaker_is_unreachable() {
 
 #[tokio::test]
 async fn watch_fails_over_with_the_reports_when_a_pacemaker_is_paused() {
-    let (paused, good) = (
-        ScriptedServer::start(&[""]).await,
-        ScriptedServer::start(&[DONE]).await,
-    );
+    let (paused, good) = (ScriptedServer::start(&[""]).await, ScriptedServer::start(&[DONE]).await);
     let transport = transport_to(&[&paused.url, &good.url]);
     let watching = transport.clone();
-    let watching =
-        tokio::spawn(async move { watching.watch::<u32>("watch", "/", &NoQuery {}).await });
+    let watching = tokio::spawn(async move { watching.watch::<u32>("watch", "/", &NoQuery {}).await });
 
     transport.report(&REPORT, &1).await.unwrap();
 

@@ -49,11 +49,7 @@ const QUESTION: &str = "ask";
 fn question_page(sent: &SentForm<'_>) -> Option<Page> {
     let (_, question) = sent.fields.iter().find(|(name, _)| name == QUESTION)?;
     let content = html! { p { (question) } };
-    Some(sent.confirmation_page(
-        "Are you sure?",
-        &content,
-        &html! { button .main { "Continue" } },
-    ))
+    Some(sent.confirmation_page("Are you sure?", &content, &html! { button .main { "Continue" } }))
 }
 
 /// The page with the effects of a change that has not been made.
@@ -81,10 +77,7 @@ struct SentForm<'a> {
 impl SentForm<'_> {
     /// A page whose button sends the same fields again, without the question. The script shows it in a dialog.
     fn confirmation_page(&self, title: &str, content: &Markup, button: &Markup) -> Page {
-        let fields = self
-            .fields
-            .iter()
-            .filter(|(name, _)| name != QUESTION && name != CONFIRMS);
+        let fields = self.fields.iter().filter(|(name, _)| name != QUESTION && name != CONFIRMS);
         Page::new(Section::Outside, title).fixed(html! {
             section .card data-review {
                 h1 { (title) }
@@ -107,11 +100,9 @@ where
     D: Fn(Visitor, P, B) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = PageResult<FormResponse>> + Send + 'static,
 {
-    serve_form::<P>(Arc::new(move |visitor, names, fields| {
-        match read_fields(&fields) {
-            Ok(body) => Box::pin(handler(visitor, names, body)),
-            Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
-        }
+    serve_form::<P>(Arc::new(move |visitor, names, fields| match read_fields(&fields) {
+        Ok(body) => Box::pin(handler(visitor, names, body)),
+        Err(refusal) => Box::pin(std::future::ready(Err(refusal))),
     }))
 }
 
@@ -119,35 +110,21 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
     handler: Erased<P, Bytes, FormResponse>,
 ) -> MethodRouter<Arc<Console>> {
     post(
-        move |mut visitor: Visitor,
-              headers: HeaderMap,
-              params: PageParameters<P, NoQuery>,
-              request: Request| async move {
+        move |mut visitor: Visitor, headers: HeaderMap, params: PageParameters<P, NoQuery>, request: Request| async move {
             let (back_url, path) = (referer_path(&headers), request.uri().path().to_owned());
             let body = fields_of(request).await;
             let bytes = body.as_deref().unwrap_or_default();
             visitor.consent = read_fields(bytes).unwrap_or_default();
-            let sent = SentForm {
-                fields: read_fields(bytes).unwrap_or_default(),
-                path: &path,
-                back_url: &back_url,
-            };
+            let sent = SentForm { fields: read_fields(bytes).unwrap_or_default(), path: &path, back_url: &back_url };
             let result = match (body, question_page(&sent)) {
                 (Ok(_), Some(page)) => Ok(FormResponse::Show(Box::new(page))),
                 (Ok(body), None) => {
-                    handler(
-                        visitor.clone(),
-                        params.names,
-                        without_consent(&sent).unwrap_or(body),
-                    )
-                    .await
+                    handler(visitor.clone(), params.names, without_consent(&sent).unwrap_or(body)).await
                 }
                 (Err(refusal), _) => Err(refusal),
             };
             let result = result.or_else(|refusal| match &refusal.1 {
-                Some(comparison) => {
-                    Ok(FormResponse::Show(Box::new(review_page(&sent, comparison))))
-                }
+                Some(comparison) => Ok(FormResponse::Show(Box::new(review_page(&sent, comparison)))),
                 None => Err(refusal),
             });
             match result {
@@ -174,13 +151,9 @@ fn serve_form<P: DeserializeOwned + Send + 'static>(
 
 /// The fields for the handler, whose type may refuse others; none if there is nothing to remove.
 fn without_consent(sent: &SentForm<'_>) -> Option<Bytes> {
-    let own = sent
-        .fields
-        .iter()
-        .filter(|(name, _)| name != CONFIRMS && name != "review");
+    let own = sent.fields.iter().filter(|(name, _)| name != CONFIRMS && name != "review");
     let own: Vec<_> = own.collect();
-    (own.len() < sent.fields.len())
-        .then(|| serde_urlencoded::to_string(own).ok().map(Bytes::from))?
+    (own.len() < sent.fields.len()).then(|| serde_urlencoded::to_string(own).ok().map(Bytes::from))?
 }
 
 /// Reads the fields of a form.
@@ -196,9 +169,7 @@ async fn fields_of(request: Request) -> PageResult<Bytes> {
 
 pub(crate) fn read_fields<B: DeserializeOwned>(fields: &[u8]) -> PageResult<B> {
     serde_urlencoded::from_bytes(fields).map_err(|error| {
-        invalid_form(format!(
-            "Reload the page and try again: a field is missing or invalid ({error})."
-        ))
+        invalid_form(format!("Reload the page and try again: a field is missing or invalid ({error})."))
     })
 }
 
@@ -208,11 +179,8 @@ fn invalid_form(reason: String) -> Refusal {
 
 /// The path of the page that contained the form; `/` if the referrer is another site.
 pub(crate) fn referer_path(headers: &HeaderMap) -> String {
-    let referer = headers
-        .get(REFERER)
-        .and_then(|referer| referer.to_str().ok());
+    let referer = headers.get(REFERER).and_then(|referer| referer.to_str().ok());
     let uri: Option<Uri> = referer.and_then(|referer| referer.parse().ok());
-    let same_host = uri
-        .filter(|uri| uri.authority().map(|one| one.as_str()) == visitor_connection::host(headers));
+    let same_host = uri.filter(|uri| uri.authority().map(|one| one.as_str()) == visitor_connection::host(headers));
     same_host.map_or_else(|| "/".to_owned(), |uri| path_of(&uri))
 }

@@ -58,14 +58,9 @@ pub(crate) fn events(receiver: tokio::sync::mpsc::Receiver<Event>) -> Response {
     });
     let events = stream::iter([first]).chain(events);
     let events = events.map(Ok::<Event, Infallible>);
-    let mut response = Sse::new(events)
-        .keep_alive(KeepAlive::new().interval(KEEPALIVE))
-        .into_response();
+    let mut response = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEPALIVE)).into_response();
     // Without this header, nginx buffers several kilobytes of events.
-    response.headers_mut().insert(
-        HeaderName::from_static("x-accel-buffering"),
-        HeaderValue::from_static("no"),
-    );
+    response.headers_mut().insert(HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
     response
 }
 
@@ -86,17 +81,11 @@ async fn follow(visitor: Visitor, show: PageBuilder, sender: &tokio::sync::mpsc:
             Ok(page) => page.leader_notice(visitor.has_leader()),
             Err(refusal) if refusal.is_final() => {
                 // The reloaded page says why.
-                sender
-                    .send(Event::default().event("reload").data("now"))
-                    .await
-                    .unwrap_or_default();
+                sender.send(Event::default().event("reload").data("now")).await.unwrap_or_default();
                 return;
             }
             Err(refusal) => {
-                tracing::debug!(
-                    problem = refusal.0.code,
-                    "could not refresh an open page of the console: retrying"
-                );
+                tracing::debug!(problem = refusal.0.code, "could not refresh an open page of the console: retrying");
                 host::delay(REFRESH_INTERVAL).await;
                 continue;
             }

@@ -16,8 +16,7 @@ pub(crate) fn always_reviewed(title: &str) -> Markup {
 
 /// The effects, with the warnings first.
 pub(crate) fn effects(comparison: &[Difference]) -> Markup {
-    let (warnings, others): (Vec<_>, Vec<_>) =
-        comparison.iter().partition(|effect| effect.needs_consent());
+    let (warnings, others): (Vec<_>, Vec<_>) = comparison.iter().partition(|effect| effect.needs_consent());
     html! {
         @for effect in warnings { p .note { b { "Warning: " } (sentence(&effect.text)) } }
         @if !others.is_empty() { ul .effects { @for effect in others { li { (sentence(&typed_command(&effect.text))) } } } }

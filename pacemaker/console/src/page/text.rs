@@ -45,19 +45,11 @@ pub(crate) fn control_in(text: &str) -> Option<(String, String)> {
 fn control(command: &str) -> Option<(String, String)> {
     let mut words = command.strip_prefix("pm ")?.split(' ');
     let verb = words.next()?;
-    let (_, label, path) = CONTROLS
-        .iter()
-        .find(|(verbs, ..)| verbs.split(' ').any(|own| own == verb))?;
+    let (_, label, path) = CONTROLS.iter().find(|(verbs, ..)| verbs.split(' ').any(|own| own == verb))?;
     // The rest is the next verb and the application, and then what the user must enter.
     let values: Vec<&str> = match verb {
-        "env" => words
-            .skip(2)
-            .take_while(|word| !word.starts_with('-'))
-            .collect(),
-        "keep" | "set" | "scale" => words
-            .skip(1)
-            .take_while(|word| !word.starts_with('-'))
-            .collect(),
+        "env" => words.skip(2).take_while(|word| !word.starts_with('-')).collect(),
+        "keep" | "set" | "scale" => words.skip(1).take_while(|word| !word.starts_with('-')).collect(),
         "run" => words.skip_while(|word| *word != "--").skip(1).collect(),
         _ => Vec::new(),
     };
@@ -65,11 +57,7 @@ fn control(command: &str) -> Option<(String, String)> {
     let name = variable.map(|name| [("name", name.split('=').next())]);
     let query = name.and_then(|name| serde_urlencoded::to_string(name).ok());
     let path = query.map_or_else(|| (*path).to_owned(), |query| format!("{path}?{query}"));
-    let label = if values.is_empty() {
-        (*label).to_owned()
-    } else {
-        format!("{label} ({})", values.join(" "))
-    };
+    let label = if values.is_empty() { (*label).to_owned() } else { format!("{label} ({})", values.join(" ")) };
     Some((label, path))
 }
 
@@ -80,12 +68,13 @@ fn with_code(text: &str, replace: impl Fn(&str) -> Option<Markup>) -> Markup {
         sentence.push('.');
     }
     let (mut rest, mut parts) = (sentence.as_str(), Vec::new());
-    while let Some((before, (name, after))) = rest
-        .split_once('`')
-        .and_then(|(before, tail)| Some((before, tail.split_once('`')?)))
+    while let Some((before, (name, after))) =
+        rest.split_once('`').and_then(|(before, tail)| Some((before, tail.split_once('`')?)))
     {
         parts.push(match (replace(name), before.strip_suffix("run ").or_else(|| before.strip_suffix("Run "))) {
-            (Some(control), Some(start)) => html! { (start) @if before.ends_with("Run ") { "Use " } @else { "use " } (control) },
+            (Some(control), Some(start)) => {
+                html! { (start) @if before.ends_with("Run ") { "Use " } @else { "use " } (control) }
+            }
             (Some(control), None) => html! { (before) (control) },
             (None, _) => html! { (before) code { (wrapping(name)) } },
         });
@@ -130,10 +119,7 @@ mod tests {
     fn api_messages_are_rendered_as_sentences_with_code_spans() {
         for (text, expected) in [
             ("there is no `a<b`", "There is no <code>a&lt;b</code>."),
-            (
-                "`a` and `b` differ",
-                "<code>a</code> and <code>b</code> differ.",
-            ),
+            ("`a` and `b` differ", "<code>a</code> and <code>b</code> differ."),
             ("one ` alone", "One ` alone."),
             ("", ""),
         ] {

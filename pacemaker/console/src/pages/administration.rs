@@ -21,63 +21,30 @@ use crate::rights::Rights;
 
 /// The tabs: path, label, and the part of the manual. The last two are for administrators.
 const TABS: [(&str, &str, &str); 5] = [
-    (
-        "/admin/notifications",
-        "Notifications",
-        "operations/notifications.md",
-    ),
-    (
-        "/admin/workspaces",
-        "Workspaces",
-        "operations/workspaces.md",
-    ),
+    ("/admin/notifications", "Notifications", "operations/notifications.md"),
+    ("/admin/workspaces", "Workspaces", "operations/workspaces.md"),
     ("/admin/usage", "Usage", "operations/workspaces.md"),
-    (
-        "/admin/backups",
-        "Backup bucket",
-        "data/backups.md#backups-in-a-bucket",
-    ),
-    (
-        "/admin/certificates",
-        "Domain and certificates",
-        "applications/domains.md",
-    ),
+    ("/admin/backups", "Backup bucket", "data/backups.md#backups-in-a-bucket"),
+    ("/admin/certificates", "Domain and certificates", "applications/domains.md"),
 ];
 
 /// The endings of hostnames that a cluster has before it gets its own.
 const PROVISIONAL_HOSTNAMES: [&str; 3] = ["localhost", ".sslip.io", ".nip.io"];
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    [
-        notifications::routes(),
-        workspaces::routes(),
-        usage::routes(),
-        backups::routes(),
-        certificates::routes(),
-    ]
-    .into_iter()
-    .fold(Router::new(), Router::merge)
+    [notifications::routes(), workspaces::routes(), usage::routes(), backups::routes(), certificates::routes()]
+        .into_iter()
+        .fold(Router::new(), Router::merge)
 }
 
 /// The page of a tab, with the heading.
 fn frame(rights: &Rights, path: &str) -> Page {
-    let (_, title, manual) = TABS
-        .into_iter()
-        .find(|(own, ..)| *own == path)
-        .unwrap_or(TABS[0]);
-    let shown = TABS
-        .into_iter()
-        .take(if rights.everywhere(UserRole::Admin) {
-            5
-        } else {
-            3
-        });
+    let (_, title, manual) = TABS.into_iter().find(|(own, ..)| *own == path).unwrap_or(TABS[0]);
+    let shown = TABS.into_iter().take(if rights.everywhere(UserRole::Admin) { 5 } else { 3 });
     let shown = shown.map(|(path, label, _)| (path.to_owned(), label));
     Page::new(Section::Administration, title)
         .with_manual(manual)
-        .fixed(
-            html! { div .head { h1 { "Administration" } } (tabs("Administration", shown, path)) },
-        )
+        .fixed(html! { div .head { h1 { "Administration" } } (tabs("Administration", shown, path)) })
 }
 
 /// The remaining setup steps of a new cluster, for administrators.
@@ -90,27 +57,15 @@ pub(super) async fn next_steps(visitor: &Visitor, rights: &Rights) -> Markup {
         visitor.get(&buckets::BUCKET, (), &NoQuery {}),
         visitor.get(&common::api::notifications::LIST, (), &NoQuery {}),
     );
-    let is_provisional = |hostname: &str| {
-        PROVISIONAL_HOSTNAMES
-            .iter()
-            .any(|end| hostname.ends_with(end))
-    };
+    let is_provisional = |hostname: &str| PROVISIONAL_HOSTNAMES.iter().any(|end| hostname.ends_with(end));
     let steps = [
         (
             cluster.is_ok_and(|cluster| is_provisional(&cluster.hostname)),
             "/admin/certificates",
             "Give the cluster your domain",
         ),
-        (
-            bucket.is_ok_and(|bucket| bucket.url.is_none()),
-            "/admin/backups",
-            "Keep backups outside the cluster",
-        ),
-        (
-            channels.is_ok_and(|all| all.is_empty()),
-            "/admin/notifications",
-            "Get notified of problems",
-        ),
+        (bucket.is_ok_and(|bucket| bucket.url.is_none()), "/admin/backups", "Keep backups outside the cluster"),
+        (channels.is_ok_and(|all| all.is_empty()), "/admin/notifications", "Get notified of problems"),
     ];
     html! {
         @if steps.iter().any(|(is_open, ..)| *is_open) {

@@ -102,9 +102,7 @@ pub(super) const SETTINGS: [Tab; 8] = [
 
 /// Leads from an earlier address of a tab to its present one.
 fn moved_to(tab: &'static str) -> MethodRouter<Arc<Console>> {
-    get(
-        move |Path(id): Path<ApplicationId>| async move { Redirect::to(&format!("/apps/{id}{tab}")) },
-    )
+    get(move |Path(id): Path<ApplicationId>| async move { Redirect::to(&format!("/apps/{id}{tab}")) })
 }
 
 /// An application, and the visitor's rights.
@@ -116,10 +114,7 @@ struct ApplicationPage {
 impl ApplicationPage {
     async fn of(visitor: &Visitor, id: ApplicationId) -> PageResult<Self> {
         let (view, rights) = tokio::join!(visitor.get(&VIEW, id, &NoQuery {}), visitor.rights());
-        Ok(Self {
-            view: view?,
-            rights: rights?,
-        })
+        Ok(Self { view: view?, rights: rights? })
     }
 
     fn may(&self, role: UserRole) -> bool {
@@ -157,30 +152,20 @@ impl ApplicationPage {
             Vec::from_iter(shown.map(|(path, label, ..)| (self.path(path), *label)))
         };
         let (mut main, settings) = (links(&TABS), links(&SETTINGS));
-        let first_setting = settings
-            .first()
-            .map(|(path, _)| path.clone())
-            .unwrap_or_default();
+        let first_setting = settings.first().map(|(path, _)| path.clone()).unwrap_or_default();
         let is_setting = SETTINGS.iter().any(|(path, ..)| *path == tab);
-        let current = if is_setting {
-            first_setting.clone()
-        } else {
-            self.path(tab)
-        };
+        let current = if is_setting { first_setting.clone() } else { self.path(tab) };
         main.push((first_setting, "Settings"));
-        Page::new(
-            Section::Applications,
-            format!("{title} · {}", self.view.name),
-        )
-        .with_manual(found.unwrap_or(&TABS[0]).3)
-        .live(
-            "head",
-            html! {
-                (self.head())
-                (tabs("Application", main, &current))
-                @if is_setting { div .sections { (tabs("Settings", settings, &self.path(tab))) } }
-            },
-        )
+        Page::new(Section::Applications, format!("{title} · {}", self.view.name))
+            .with_manual(found.unwrap_or(&TABS[0]).3)
+            .live(
+                "head",
+                html! {
+                    (self.head())
+                    (tabs("Application", main, &current))
+                    @if is_setting { div .sections { (tabs("Settings", settings, &self.path(tab))) } }
+                },
+            )
     }
 
     fn head(&self) -> Markup {

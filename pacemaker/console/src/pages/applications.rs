@@ -21,9 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::jobs::failed_deployment;
 use crate::api_calls::{PageResult, Visitor};
 use crate::graph::{has_request_count, is_measured, sparkline};
-use crate::labels::{
-    Tone, app_status, author, current, milli, missing, state, time, variant_label, wrapping,
-};
+use crate::labels::{Tone, app_status, author, current, milli, missing, state, time, variant_label, wrapping};
 use crate::page::{Page, Section, page};
 use crate::{Console, problems};
 
@@ -69,11 +67,7 @@ struct ApplicationRow<'a> {
 impl ApplicationRow<'_> {
     /// Orders by urgency. All healthy states are equal, so that a row does not move during a deployment.
     fn urgency(&self) -> (Tone, bool) {
-        let tone = if self.has_failed_deployment {
-            Tone::Bad
-        } else {
-            self.status.0
-        };
+        let tone = if self.has_failed_deployment { Tone::Bad } else { self.status.0 };
         (tone.min(Tone::Busy), self.status.0 != Tone::Bad)
     }
 
@@ -114,11 +108,7 @@ async fn failed_deployments(visitor: &Visitor, views: &[ApplicationView]) -> Vec
 
 async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     let filter = ApplicationFilter::default();
-    let statistics = StatisticsQuery {
-        last: Some(SUMMARY_SECONDS),
-        step: Some(60),
-        ..StatisticsQuery::default()
-    };
+    let statistics = StatisticsQuery { last: Some(SUMMARY_SECONDS), step: Some(60), ..StatisticsQuery::default() };
     let (requests, views, statistics, rights, problems) = tokio::join!(
         visitor.best_effort(visitor.get(&REQUESTS, (), &NoQuery {})),
         visitor.get(&LIST, (), &filter),
@@ -132,9 +122,7 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     // Each change of a figure sends the whole list to every open page.
     let figures = statistics.iter().filter(|_| views.len() <= FIGURES_MAX);
     let series = figures.flat_map(|statistics| &statistics.series);
-    let points: BTreeMap<_, _> = series
-        .map(|one| (one.application, &one.points[..]))
-        .collect();
+    let points: BTreeMap<_, _> = series.map(|one| (one.application, &one.points[..])).collect();
     let rows = views.iter().map(|view| ApplicationRow {
         view,
         status: app_status(view),
@@ -144,8 +132,7 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     let mut rows: Vec<_> = rows.collect();
     rows.sort_by(|a, b| a.compare(b, query.sort));
     // Managed database servers are folded away while they work.
-    let is_folded =
-        |row: &ApplicationRow<'_>| row.view.name.contains('.') && row.status.0 != Tone::Bad;
+    let is_folded = |row: &ApplicationRow<'_>| row.view.name.contains('.') && row.status.0 != Tone::Bad;
     let (servers, apps): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_folded);
     let may_deploy = rights.in_any_workspace(UserRole::Developer);
     let page = Page::new(Section::Applications, "Applications").fixed(html! {
@@ -165,9 +152,7 @@ async fn list(visitor: Visitor, (): (), query: ListQuery) -> PageResult<Page> {
     );
     let next_steps = super::administration::next_steps(&visitor, &rights).await;
     if views.is_empty() {
-        return Ok(page
-            .live("list", empty_state(may_deploy))
-            .live("setup", next_steps));
+        return Ok(page.live("list", empty_state(may_deploy)).live("setup", next_steps));
     }
     let page = page.live(
         "list",
@@ -187,11 +172,7 @@ fn table(rows: &[ApplicationRow<'_>], sort: SortColumn, silent: &[NodeId]) -> Ma
     let has_workspaces = rows.iter().any(|row| Some(&row.view.workspace) != first);
     let header = |column: SortColumn, label: &str| {
         let is_numeric = !matches!(column, SortColumn::Name | SortColumn::State);
-        let direction = if is_numeric {
-            "descending"
-        } else {
-            "ascending"
-        };
+        let direction = if is_numeric { "descending" } else { "ascending" };
         html! {
             th .wide[is_numeric] aria-sort=[(column == sort).then_some(direction)] {
                 a href={ "?sort=" (variant_label(&column)) } { (label) }
@@ -243,10 +224,7 @@ fn version(view: &ApplicationView) -> Markup {
     let Some(version) = current(view) else {
         return html! { "–" };
     };
-    let committer = version
-        .revision
-        .as_ref()
-        .filter(|_| version.repeats.is_none());
+    let committer = version.revision.as_ref().filter(|_| version.repeats.is_none());
     let by = committer.map(|revision| revision.author.as_str());
     html! {
         span title=[version.revision.as_ref()] { "Release " (version.number) }

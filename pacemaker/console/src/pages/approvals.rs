@@ -43,8 +43,7 @@ pub(super) fn waiting(requests: &[ApprovalView]) -> Markup {
 
 async fn show(visitor: Visitor, number: u64, _: NoQuery) -> PageResult<Page> {
     let requests = visitor.get(&REQUESTS, (), &NoQuery {}).await?;
-    let page = Page::new(Section::Applications, "Approval")
-        .with_manual("operations/protection.md#approvals");
+    let page = Page::new(Section::Applications, "Approval").with_manual("operations/protection.md#approvals");
     let Some(request) = requests.iter().find(|request| request.number == number) else {
         return Ok(page.fixed(html! {
             h1 { "No such request is waiting" }
@@ -52,11 +51,7 @@ async fn show(visitor: Visitor, number: u64, _: NoQuery) -> PageResult<Page> {
         }));
     };
     let name = visitor.get(&WHOAMI, (), &NoQuery {}).await?.name;
-    let has_provider = visitor
-        .get(&PROVIDER, (), &NoQuery {})
-        .await?
-        .issuer
-        .is_some();
+    let has_provider = visitor.get(&PROVIDER, (), &NoQuery {}).await?.issuer.is_some();
     Ok(page.fixed(html! {
         (summary(request))
         @if let Some(approver) = &request.approved_by {

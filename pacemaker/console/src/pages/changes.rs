@@ -19,10 +19,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn list(visitor: Visitor, (): (), query: ChangeFilter) -> PageResult<Page> {
-    let filter = ChangeFilter {
-        limit: Some(CHANGES_SHOWN),
-        ..query
-    };
+    let filter = ChangeFilter { limit: Some(CHANGES_SHOWN), ..query };
     let changes = visitor.get(&LIST, (), &filter).await?;
     let is_full = u64::try_from(changes.len()) == Ok(CHANGES_SHOWN);
     let oldest = changes.last().filter(|_| is_full);

@@ -8,9 +8,7 @@ use axum::extract::{ConnectInfo, Query, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use common::api::account::{CODE_REFUSED, CODE_REQUIRED};
-use common::api::sessions::{
-    LOG_IN, LOG_OUT, LogInProof, LogInRequest, PASSWORD_MIN_CHARACTERS, WHOAMI,
-};
+use common::api::sessions::{LOG_IN, LOG_OUT, LogInProof, LogInRequest, PASSWORD_MIN_CHARACTERS, WHOAMI};
 use common::api::users::PROVIDER;
 use common::api::{NoQuery, Problem};
 use common::digest::Digest;
@@ -45,17 +43,13 @@ pub(super) struct ReturnQuery {
 
 impl ReturnQuery {
     pub(super) fn to(next: String) -> Self {
-        Self {
-            next,
-            ..Self::default()
-        }
+        Self { next, ..Self::default() }
     }
 
     /// The path to return to; `/` if the link leads to another site.
     pub(super) fn page(&self) -> &str {
-        let is_local = self.next.starts_with('/')
-            && !self.next.starts_with("//")
-            && !self.next.contains(['\\', '\r', '\n', '\t']);
+        let is_local =
+            self.next.starts_with('/') && !self.next.starts_with("//") && !self.next.contains(['\\', '\r', '\n', '\t']);
         if is_local { &self.next } else { "/" }
     }
 }
@@ -92,11 +86,7 @@ struct Ticket {
 /// The token of a new session.
 struct NewSession(Secret);
 
-async fn show_sign_in(
-    visitor: Visitor,
-    headers: HeaderMap,
-    Query(query): Query<ReturnQuery>,
-) -> Response {
+async fn show_sign_in(visitor: Visitor, headers: HeaderMap, Query(query): Query<ReturnQuery>) -> Response {
     if visitor.has_token() && visitor.get(&WHOAMI, (), &NoQuery {}).await.is_ok() {
         return axum::response::Redirect::to(query.page()).into_response();
     }
@@ -108,16 +98,7 @@ async fn show_sign_in(
         )
     });
     let problem = undone.as_ref().map(|refusal| &refusal.0);
-    sign_in_page(
-        &visitor,
-        &headers,
-        SignInFields {
-            next: query.page(),
-            name: "",
-        },
-        problem,
-    )
-    .await
+    sign_in_page(&visitor, &headers, SignInFields { next: query.page(), name: "" }, problem).await
 }
 
 /// The page to open after signing in, and the name that was typed.
@@ -236,38 +217,21 @@ async fn sign_in(visitor: Visitor, headers: HeaderMap, request: Request) -> Resp
             };
             start_session(&visitor, &headers, proof).await
         }
-        Err(error) => Err(Refusal::invalid(
-            "This is not a valid name.",
-            error.to_string(),
-        )),
+        Err(error) => Err(Refusal::invalid("This is not a valid name.", error.to_string())),
     };
     match result {
         Ok(NewSession(token)) => session::begin(&headers, &token, query.page()),
         Err(refusal) => {
             let next = query.page();
-            sign_in_page(
-                &visitor,
-                &headers,
-                SignInFields { next, name },
-                Some(&refusal.0),
-            )
-            .await
+            sign_in_page(&visitor, &headers, SignInFields { next, name }, Some(&refusal.0)).await
         }
     }
 }
 
 /// Starts a session with a token created here.
-async fn start_session(
-    visitor: &Visitor,
-    headers: &HeaderMap,
-    proof: LogInProof,
-) -> PageResult<NewSession> {
+async fn start_session(visitor: &Visitor, headers: &HeaderMap, proof: LogInProof) -> PageResult<NewSession> {
     if insecure_page(headers).is_some() {
-        return Err(Refusal::new(
-            StatusCode::FORBIDDEN,
-            "This connection is not encrypted.",
-            "Use HTTPS to sign in.",
-        ));
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "This connection is not encrypted.", "Use HTTPS to sign in."));
     }
     new_session(visitor, proof).await.map(NewSession)
 }
@@ -299,11 +263,7 @@ async fn with_token(visitor: Visitor, headers: HeaderMap, request: Request) -> R
     let query = ReturnQuery::to(login.next);
     let token = Secret::new(login.token.trim().to_owned());
     let unknown = || {
-        Refusal::new(
-            StatusCode::UNAUTHORIZED,
-            "The token is not valid.",
-            "The token does not exist or has expired.",
-        )
+        Refusal::new(StatusCode::UNAUTHORIZED, "The token is not valid.", "The token does not exist or has expired.")
     };
     let known = match session::bearer(token.reveal()) {
         Some(bearer) if insecure_page(&headers).is_none() => {
@@ -315,21 +275,8 @@ async fn with_token(visitor: Visitor, headers: HeaderMap, request: Request) -> R
     match known {
         Ok(_) => session::begin(&headers, &token, query.page()),
         Err(refusal) => {
-            let refusal = if refusal.is_unknown() {
-                unknown()
-            } else {
-                refusal
-            };
-            sign_in_page(
-                &visitor,
-                &headers,
-                SignInFields {
-                    next: query.page(),
-                    name: "",
-                },
-                Some(&refusal.0),
-            )
-            .await
+            let refusal = if refusal.is_unknown() { unknown() } else { refusal };
+            sign_in_page(&visitor, &headers, SignInFields { next: query.page(), name: "" }, Some(&refusal.0)).await
         }
     }
 }
@@ -342,8 +289,7 @@ async fn with_ticket(
     address: Option<axum::Extension<ConnectInfo<SocketAddr>>>,
 ) -> Response {
     // Requests through a router on this machine all have a local address.
-    let address = address
-        .filter(|_| visitor_connection::is_local(&headers) && !guard::is_forwarded(&headers));
+    let address = address.filter(|_| visitor_connection::is_local(&headers) && !guard::is_forwarded(&headers));
     let address = address.map(|axum::Extension(ConnectInfo(address))| address);
     let token = address.and_then(|address| console.tickets.take(&ticket, address));
     let token = token.as_ref().and_then(|token| token.to_str().ok());
@@ -372,8 +318,7 @@ fn invitation_page(headers: &HeaderMap, invitation: &str, problem: Option<&Probl
         return page.into_response();
     }
     // The field is only needed if the link had no invitation, or one that was not accepted.
-    let is_refused =
-        problem.is_some_and(|problem| problem.status == StatusCode::UNAUTHORIZED.as_u16());
+    let is_refused = problem.is_some_and(|problem| problem.status == StatusCode::UNAUTHORIZED.as_u16());
     let page = Page::new(Section::Outside, "Welcome").fixed(html! {
         div .entrance {
             h1 { "Welcome" }

@@ -22,9 +22,7 @@ use crate::page::{FormResponse, form, redirect};
 use crate::tails::Log;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new()
-        .route("/jobs/{job}/abort", form(abort))
-        .route("/jobs/{job}/output", get(output))
+    Router::new().route("/jobs/{job}/abort", form(abort)).route("/jobs/{job}/output", get(output))
 }
 
 /// The output that the page starts with, in bytes; the rest follows as events.
@@ -62,15 +60,12 @@ const fn phase(kind: JobKind, step: StepName) -> &'static str {
         (_, StepName::Move) => "Move",
         (_, StepName::Observe) => "Visit",
         (JobKind::Deploy, StepName::Services)
-        | (_, StepName::Source | StepName::Manifest | StepName::Prepare | StepName::Package) => {
-            "Build"
-        }
+        | (_, StepName::Source | StepName::Manifest | StepName::Prepare | StepName::Package) => "Build",
         (_, StepName::Services) => "Services",
         (_, StepName::Release) => "Release commands",
         (_, StepName::Place | StepName::Register | StepName::Start) => "Start",
         (_, StepName::Healthy) => "Check",
-        (JobKind::Stop | JobKind::Delete, StepName::Drain)
-        | (_, StepName::Stop | StepName::Deregister) => "Stop",
+        (JobKind::Stop | JobKind::Delete, StepName::Drain) | (_, StepName::Stop | StepName::Deregister) => "Stop",
         (_, StepName::Route | StepName::Promote | StepName::Drain | StepName::Retire) => "Switch",
         (_, StepName::Run) => "Run",
     }
@@ -105,10 +100,7 @@ pub(super) fn phases(job: &Job) -> Markup {
 }
 
 /// The job that failed to deploy the newest version, unless another job has followed. `jobs` are newest first.
-pub(super) fn failed_deployment<'a>(
-    view: &ApplicationView,
-    jobs: &'a [Job],
-) -> Option<(&'a Job, &'a JobFailure)> {
+pub(super) fn failed_deployment<'a>(view: &ApplicationView, jobs: &'a [Job]) -> Option<(&'a Job, &'a JobFailure)> {
     let (newest, job) = view.versions.first().zip(jobs.first())?;
     let has_failed = newest.is_untried && job.version == newest.id && job.state == JobState::Failed;
     Some((job, job.failure.as_ref().filter(|_| has_failed)?))
@@ -133,9 +125,10 @@ pub(super) fn job_state(job: &Job) -> Markup {
 
 /// True if a release runs the code of earlier releases that never went live.
 pub(super) fn is_retry(view: &ApplicationView, release: &VersionView) -> bool {
-    let mut attempts = view.versions.iter().filter(|other| {
-        other.number < release.number && other.repeats.or(Some(other.number)) == release.repeats
-    });
+    let mut attempts = view
+        .versions
+        .iter()
+        .filter(|other| other.number < release.number && other.repeats.or(Some(other.number)) == release.repeats);
     // Once the first attempt is forgotten, a release that was live may be too.
     attempts.clone().any(|other| other.repeats.is_none()) && attempts.all(|other| other.is_untried)
 }
@@ -186,12 +179,7 @@ async fn abort(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<FormRespon
     redirect(format!("/jobs/{id}"))
 }
 
-async fn output(
-    visitor: Visitor,
-    headers: HeaderMap,
-    Path(id): Path<JobId>,
-    Query(resume): Query<Resume>,
-) -> Response {
+async fn output(visitor: Visitor, headers: HeaderMap, Path(id): Path<JobId>, Query(resume): Query<Resume>) -> Response {
     let position = resume.position(&headers).parse().unwrap_or(0);
     follow::job(visitor, id, position)
 }

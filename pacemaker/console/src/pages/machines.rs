@@ -31,12 +31,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/machines/{node}/remove", form(remove))
 }
 
-const HOUR: StatisticsQuery = StatisticsQuery {
-    application: None,
-    last: Some(3600),
-    step: Some(60),
-    by: None,
-};
+const HOUR: StatisticsQuery = StatisticsQuery { application: None, last: Some(3600), step: Some(60), by: None };
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     let (nodes, statistics, status, cluster) = tokio::join!(
@@ -46,9 +41,7 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         visitor.get(&CLUSTER, (), &NoQuery {}),
     );
     let nodes = nodes?;
-    let (problems, outdated) = status
-        .map(|status| (status.problems, status.outdated))
-        .unwrap_or_default();
+    let (problems, outdated) = status.map(|status| (status.problems, status.outdated)).unwrap_or_default();
     let series = statistics.map(|one| one.nodes).unwrap_or_default();
     let of = |node: NodeId| series.iter().find(|one| one.node == node);
     let leader = cluster.ok().and_then(|cluster| cluster.leader);
@@ -181,22 +174,14 @@ fn only_copies(data: &[StoredData]) -> Markup {
 }
 
 fn graphs(series: Option<&NodeSeries>) -> Markup {
-    let points = series
-        .map(|series| series.points.as_slice())
-        .unwrap_or_default();
+    let points = series.map(|series| series.points.as_slice()).unwrap_or_default();
     let points = fitted(points, |point| point.cpu_milli.is_some());
     let line = |value: fn(&NodePoint) -> Option<u64>| {
-        [Line {
-            name: "",
-            class: "first",
-            values: points.iter().map(value).collect(),
-        }]
+        [Line { name: "", class: "first", values: points.iter().map(value).collect() }]
     };
     let axis = TimeAxis {
         from: Timestamp::default(),
-        length: Span::seconds(
-            HOUR.step.unwrap_or_default() * points.len().saturating_sub(1) as u64,
-        ),
+        length: Span::seconds(HOUR.step.unwrap_or_default() * points.len().saturating_sub(1) as u64),
         releases: Vec::new(),
     };
     html! {
@@ -214,8 +199,8 @@ fn instances(node: &Node, applications: &[ApplicationView]) -> Markup {
     for view in applications {
         for one in view.versions.iter().flat_map(|one| &one.instance_types) {
             let instances = one.instances.iter();
-            let instances = instances
-                .filter(|instance| instance.node == id && instance.state != InstanceState::Stopped);
+            let instances =
+                instances.filter(|instance| instance.node == id && instance.state != InstanceState::Stopped);
             on_node.extend(instances.map(|instance| (view, one, instance)));
         }
     }

@@ -31,10 +31,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     };
     Router::new()
         .route("/manual", get(async || Redirect::to(CONTENTS)))
-        .route(
-            "/llms.txt",
-            get(async |visitor: Visitor| visitor.console.manual.text()),
-        )
+        .route("/llms.txt", get(async |visitor: Visitor| visitor.console.manual.text()))
         .route("/manual/docs/images/{name}", get(image))
         .route("/manual/{*path}", page(show))
 }
@@ -88,8 +85,7 @@ fn render(text: &str) -> String {
     let mut html = String::new();
     pulldown_cmark::html::push_html(&mut html, adapted);
     // Wide tables and code scroll, also with the keyboard.
-    html.replace("<table>", "<table tabindex=\"0\">")
-        .replace("<pre>", "<pre tabindex=\"0\">")
+    html.replace("<table>", "<table tabindex=\"0\">").replace("<pre>", "<pre tabindex=\"0\">")
 }
 
 /// The anchor of the heading that these events begin with.
@@ -127,9 +123,7 @@ mod tests {
         let link = parts.join("/");
         let (path, anchor) = link.split_once('#').unwrap_or((&link, ""));
         let is_served = path == "README.md" || path.starts_with("docs/");
-        let bytes = std::fs::read(format!("{REPOSITORY}/{path}"))
-            .ok()
-            .filter(|_| is_served);
+        let bytes = std::fs::read(format!("{REPOSITORY}/{path}")).ok().filter(|_| is_served);
         let bytes = bytes.unwrap_or_else(|| panic!("{link} is not served"));
         let html = || render(&String::from_utf8_lossy(&bytes));
         let is_found = anchor.is_empty() || html().contains(&format!("id=\"{anchor}\""));
@@ -139,15 +133,7 @@ mod tests {
     #[test]
     fn links_from_the_console_lead_to_sections_of_the_manual() {
         use Section::{Applications, Changes, Machines, Manual, Outside, Storage, Users};
-        let sections = [
-            Applications,
-            Machines,
-            Storage,
-            Users,
-            Changes,
-            Manual,
-            Outside,
-        ];
+        let sections = [Applications, Machines, Storage, Users, Changes, Manual, Outside];
         let tab_links = TABS.into_iter().chain(SETTINGS).map(|(.., link)| link);
 
         for link in sections.map(Section::manual).into_iter().chain(tab_links) {
@@ -172,20 +158,14 @@ mod tests {
         let read = |path: &str| std::fs::read_to_string(format!("{REPOSITORY}/{path}")).unwrap();
 
         for path in GUIDES.into_iter().flat_map(pages) {
-            assert!(
-                read("docs/README.md").contains(path.trim_start_matches("docs/")),
-                "{path}"
-            );
+            assert!(read("docs/README.md").contains(path.trim_start_matches("docs/")), "{path}");
             assert!(read(&path).split_whitespace().count() <= 2000, "{path}");
         }
     }
 
     #[test]
     fn links_within_the_manual_lead_to_its_sections() {
-        let pages = GUIDES
-            .into_iter()
-            .chain(["reference", "development"])
-            .flat_map(pages);
+        let pages = GUIDES.into_iter().chain(["reference", "development"]).flat_map(pages);
 
         for path in pages.chain(["README.md", "docs/README.md"].map(str::to_owned)) {
             let text = std::fs::read_to_string(format!("{REPOSITORY}/{path}")).unwrap();

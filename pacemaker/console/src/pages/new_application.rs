@@ -42,10 +42,7 @@ const ANSWER: &str = "answer.";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route(
-            "/new",
-            page(|visitor, (), query| show(visitor, Source::Repository, query)),
-        )
+        .route("/new", page(|visitor, (), query| show(visitor, Source::Repository, query)))
         .route("/new/{source}", page(show).merge(post(deploy)))
 }
 
@@ -83,10 +80,7 @@ struct Question {
 
 /// Shows the form of a source. The query can fill in the fields that are not secret.
 async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult<Page> {
-    let (workspaces, rights) = tokio::join!(
-        visitor.get(&workspaces::LIST, (), &NoQuery {}),
-        visitor.rights()
-    );
+    let (workspaces, rights) = tokio::join!(visitor.get(&workspaces::LIST, (), &NoQuery {}), visitor.rights());
     let workspaces = workspaces?;
     let workspaces = rights?.workspaces_with(UserRole::Developer, &workspaces);
     let (path, mut own) = source_fields(source, &query);
@@ -98,9 +92,7 @@ async fn show(visitor: Visitor, source: Source, query: FormValues) -> PageResult
             @else { div .head { h1 { "New application" } } (tabs("Source", all, path)) }
         });
     if workspaces.is_empty() {
-        return Ok(page.fixed(
-            html! { p .empty { "Only the developers of a workspace can add an application." } },
-        ));
+        return Ok(page.fixed(html! { p .empty { "Only the developers of a workspace can add an application." } }));
     }
     let mut name = query.get("application");
     if source == Source::Catalog {
@@ -207,11 +199,7 @@ fn questions(recipe: &Recipe) -> Markup {
 pub(super) fn update_form(view: &ApplicationView, release: Option<&VersionView>) -> Markup {
     let types = release.map_or(&[][..], |release| &release.instance_types);
     let recipe = release.and_then(|release| release.recipe.as_ref());
-    let is_pulled = |spec: &InstanceTypeView| {
-        spec.image
-            .as_ref()
-            .is_some_and(|image| image.contains("sha256:"))
-    };
+    let is_pulled = |spec: &InstanceTypeView| spec.image.as_ref().is_some_and(|image| image.contains("sha256:"));
     let source = match recipe {
         Some(_) => Source::Catalog,
         None if types.is_empty() || !types.iter().all(is_pulled) => Source::Archive,

@@ -29,9 +29,7 @@ use crate::{Console, session};
 const CALLBACK_PATH: &str = "/sign-in/provider/done";
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new()
-        .route("/sign-in/provider", get(begin))
-        .route(CALLBACK_PATH, get(finish))
+    Router::new().route("/sign-in/provider", get(begin)).route(CALLBACK_PATH, get(finish))
 }
 
 /// The state of a login that is in progress.
@@ -82,22 +80,12 @@ async fn begin(
 }
 
 /// The provider's URL for this login, and the state to keep in the cookie.
-async fn start_login(
-    visitor: &Visitor,
-    next: String,
-    approves: Option<u64>,
-) -> PageResult<(String, String)> {
+async fn start_login(visitor: &Visitor, next: String, approves: Option<u64>) -> PageResult<(String, String)> {
     let token = session::new_secret().map_err(|error| random_error(&error))?;
     let (_, login) = provider(visitor).await?;
     let started = login.begin(&Digest::of(token.reveal().as_bytes()));
     let started = started.map_err(|error| refused(&error))?;
-    let pending = PendingLogin {
-        state: started.state,
-        verifier: started.verifier,
-        token,
-        next,
-        approves,
-    };
+    let pending = PendingLogin { state: started.state, verifier: started.verifier, token, next, approves };
     let pending = serde_urlencoded::to_string(pending).map_err(|error| refused(&error))?;
     Ok((started.url, pending))
 }
@@ -105,17 +93,12 @@ async fn start_login(
 async fn provider(visitor: &Visitor) -> PageResult<(Http, Login)> {
     // This needs no login, so limit how often the provider is called.
     let permit = visitor.console.logins.try_acquire();
-    let _permit = permit.map_err(|_| {
-        refused(&ProviderError(
-            "too many users are signing in: try again in a moment".to_owned(),
-        ))
-    })?;
+    let _permit = permit
+        .map_err(|_| refused(&ProviderError("too many users are signing in: try again in a moment".to_owned())))?;
     let provider = visitor.get(&PROVIDER, (), &NoQuery {}).await?;
-    let issuer = provider.issuer.ok_or_else(|| {
-        refused(&ProviderError(
-            "this cluster has no provider: sign in with a password".to_owned(),
-        ))
-    })?;
+    let issuer = provider
+        .issuer
+        .ok_or_else(|| refused(&ProviderError("this cluster has no provider: sign in with a password".to_owned())))?;
     let http = Http::new(&issuer).map_err(|error| refused(&error))?;
     let metadata = http.discover(&issuer).await;
     let login = Login {
@@ -126,14 +109,9 @@ async fn provider(visitor: &Visitor) -> PageResult<(Http, Login)> {
     Ok((http, login))
 }
 
-async fn finish(
-    visitor: Visitor,
-    headers: HeaderMap,
-    Query(callback): Query<CallbackQuery>,
-) -> Response {
+async fn finish(visitor: Visitor, headers: HeaderMap, Query(callback): Query<CallbackQuery>) -> Response {
     let pending = session::login_state(&headers);
-    let pending =
-        pending.and_then(|pending| serde_urlencoded::from_str::<PendingLogin>(&pending).ok());
+    let pending = pending.and_then(|pending| serde_urlencoded::from_str::<PendingLogin>(&pending).ok());
     let Some(pending) = pending.filter(|pending| pending.state == callback.state) else {
         let reason = "this sign-in was started in another browser, or has expired: sign in again";
         return refused(&ProviderError(reason.to_owned())).into_response();
@@ -147,11 +125,7 @@ async fn finish(
     }
 }
 
-async fn log_in(
-    visitor: &Visitor,
-    callback: CallbackQuery,
-    pending: &PendingLogin,
-) -> PageResult<()> {
+async fn log_in(visitor: &Visitor, callback: CallbackQuery, pending: &PendingLogin) -> PageResult<()> {
     let Some(code) = callback.code else {
         let reason = callback.error_description.or(callback.error);
         return Err(refused(&ProviderError(reason.unwrap_or_default())));
@@ -169,9 +143,5 @@ async fn log_in(
 }
 
 fn refused(error: &dyn std::error::Error) -> Refusal {
-    Refusal::new(
-        StatusCode::BAD_GATEWAY,
-        "Could not sign in with the provider.",
-        error.to_string(),
-    )
+    Refusal::new(StatusCode::BAD_GATEWAY, "Could not sign in with the provider.", error.to_string())
 }

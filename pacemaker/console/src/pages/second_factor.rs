@@ -6,8 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::NoQuery;
 use common::api::account::{
-    AccountView, Authenticator, CODE_REFUSED, PASSWORD_REFUSED, SET_SECOND_FACTOR,
-    SecondFactorRequest,
+    AccountView, Authenticator, CODE_REFUSED, PASSWORD_REFUSED, SET_SECOND_FACTOR, SecondFactorRequest,
 };
 use common::secret::Secret;
 use data_encoding::BASE32_NOPAD;
@@ -126,9 +125,7 @@ struct SetupForm {
 fn recovery_code() -> PageResult<Secret> {
     let groups = (0..4).map(|_| getrandom::u64().map(|random| format!("{:05}", random % 100_000)));
     let groups: Result<Vec<String>, _> = groups.collect();
-    Ok(Secret::new(
-        groups.map_err(|error| random_error(&error))?.join("-"),
-    ))
+    Ok(Secret::new(groups.map_err(|error| random_error(&error))?.join("-")))
 }
 
 fn show_codes(codes: &[Secret]) -> PageResult<FormResponse> {
@@ -159,10 +156,7 @@ async fn turn_on(visitor: Visitor, (): (), form: SetupForm) -> PageResult<FormRe
         visitor.change(&SET_SECOND_FACTOR, (), &request).await
     };
     let mut outcome = turn_on(&codes).await;
-    if outcome
-        .as_ref()
-        .is_err_and(|refusal| refusal.0.code == UPGRADE_NEEDED)
-    {
+    if outcome.as_ref().is_err_and(|refusal| refusal.0.code == UPGRADE_NEEDED) {
         codes.clear();
         outcome = turn_on(&codes).await;
     }
@@ -185,10 +179,7 @@ struct PasswordForm {
 }
 
 async fn turn_off(visitor: Visitor, (): (), form: PasswordForm) -> PageResult<FormResponse> {
-    let request = SecondFactorRequest {
-        password: form.password,
-        authenticator: None,
-    };
+    let request = SecondFactorRequest { password: form.password, authenticator: None };
     visitor.change(&SET_SECOND_FACTOR, (), &request).await?;
     redirect("/account")
 }

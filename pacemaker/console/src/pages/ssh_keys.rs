@@ -15,9 +15,7 @@ use crate::labels::time;
 use crate::page::{FormResponse, confirmation, form, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new()
-        .route("/account/ssh-keys", form(add))
-        .route("/account/ssh-keys/{key}/remove", form(remove))
+    Router::new().route("/account/ssh-keys", form(add)).route("/account/ssh-keys/{key}/remove", form(remove))
 }
 
 /// The keys of the user with this name, and the form that adds one.
@@ -55,10 +53,7 @@ struct KeyForm {
 }
 
 async fn add(visitor: Visitor, (): (), form: KeyForm) -> PageResult<FormResponse> {
-    let key = NewSshKey {
-        public_key: form.key,
-        user: None,
-    };
+    let key = NewSshKey { public_key: form.key, user: None };
     visitor.change(&ADD, (), &key).await?;
     redirect("/account")
 }

@@ -53,14 +53,10 @@ async fn show(visitor: Visitor, (): (), query: StorageQuery) -> PageResult<Page>
 fn backups(views: &[ApplicationView]) -> Markup {
     let mut rows = Vec::new();
     // The directory of a managed server needs no backups, because its service has them.
-    let services = views
-        .iter()
-        .flat_map(|view| view.services.iter().map(move |one| (view, one)));
-    let servers: BTreeSet<_> = services
-        .filter_map(|(view, service)| Some((&view.workspace, service.server.as_ref()?.as_str())))
-        .collect();
-    let is_server =
-        |view: &ApplicationView| servers.contains(&(&view.workspace, view.name.as_str()));
+    let services = views.iter().flat_map(|view| view.services.iter().map(move |one| (view, one)));
+    let servers: BTreeSet<_> =
+        services.filter_map(|(view, service)| Some((&view.workspace, service.server.as_ref()?.as_str()))).collect();
+    let is_server = |view: &ApplicationView| servers.contains(&(&view.workspace, view.name.as_str()));
     for view in views.iter().filter(|view| !is_server(view)) {
         let owned = view.services.iter().filter(|service| service.of.is_none());
         rows.extend(owned.map(|service| (backup_state(view, service), view, service)));
@@ -92,9 +88,7 @@ fn backup_state(view: &ApplicationView, service: &ServiceView) -> (Tone, &'stati
         _ if service.missing.is_some() => (Tone::Bad, "Data missing"),
         Some(failing) if failing.failure.is_some() => (Tone::Bad, "Failed"),
         Some(_) => (Tone::Bad, "Overdue"),
-        None if service.tests.iter().any(|test| test.failure.is_some()) => {
-            (Tone::Bad, "Test failed")
-        }
+        None if service.tests.iter().any(|test| test.failure.is_some()) => (Tone::Bad, "Test failed"),
         None if service.backups.is_empty() => (Tone::Odd, "No backup"),
         None => (Tone::Good, "Backed up"),
     }
@@ -102,11 +96,7 @@ fn backup_state(view: &ApplicationView, service: &ServiceView) -> (Tone, &'stati
 
 fn disk(node: &NodeDisk) -> Markup {
     let percent = node.fill.percent();
-    let tone = if percent > NEARLY_FULL_PERCENT {
-        Tone::Odd
-    } else {
-        Tone::Good
-    };
+    let tone = if percent > NEARLY_FULL_PERCENT { Tone::Odd } else { Tone::Good };
     html! {
         section .card {
             div .head {

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::applications::LIST as APPLICATIONS;
 use common::api::users::{
-    GrantedRole, INVITE, InviteUser, LIST, LoginKind, REMOVE, RemovalQuery, RoleView, SET_ROLE,
-    SetRole, UserView,
+    GrantedRole, INVITE, InviteUser, LIST, LoginKind, REMOVE, RemovalQuery, RoleView, SET_ROLE, SetRole, UserView,
 };
 use common::api::{ApplicationFilter, ApplicationView, NoQuery, workspaces};
 use common::digest::Digest;
@@ -107,12 +106,7 @@ pub(super) fn scopes(
         }
         let in_workspace = applications.iter().filter(|one| one.workspace == *stub);
         let in_workspace = in_workspace.filter(|one| !one.name.contains('.'));
-        scopes.extend(in_workspace.map(|one| {
-            (
-                format!("a:{}", one.id),
-                format!("Only {} in {stub}", one.name),
-            )
-        }));
+        scopes.extend(in_workspace.map(|one| (format!("a:{}", one.id), format!("Only {} in {stub}", one.name))));
     }
     scopes
 }
@@ -170,18 +164,17 @@ struct RoleForm {
 impl RoleForm {
     fn user(&self) -> PageResult<UserName> {
         let name = self.name.trim().parse();
-        name.map_err(|error: UserNameError| {
-            Refusal::invalid("This is not a valid user name.", error.to_string())
-        })
+        name.map_err(|error: UserNameError| Refusal::invalid("This is not a valid user name.", error.to_string()))
     }
 
     /// The chosen role; none to remove the role in this scope.
     fn role(&self) -> PageResult<Option<UserRole>> {
         match self.role.as_str() {
             "none" => Ok(None),
-            name => name.parse().map(Some).map_err(|error: UserRoleError| {
-                Refusal::invalid("This is not a role.", error.to_string())
-            }),
+            name => name
+                .parse()
+                .map(Some)
+                .map_err(|error: UserRoleError| Refusal::invalid("This is not a role.", error.to_string())),
         }
     }
 }
@@ -191,10 +184,7 @@ pub(super) fn scope(value: &str) -> PageResult<(Option<WorkspaceStub>, Option<Ap
     let invalid = || Refusal::invalid("This scope does not exist.", "Choose one from the list.");
     match value.split_once(':') {
         None if value.is_empty() => Ok((None, None)),
-        Some(("w", stub)) => Ok((
-            Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?),
-            None,
-        )),
+        Some(("w", stub)) => Ok((Some(WorkspaceStub::parse(stub).map_err(|_| invalid())?), None)),
         Some(("a", id)) => Ok((None, Some(id.parse().map_err(|_| invalid())?))),
         Some(_) | None => Err(invalid()),
     }
@@ -209,11 +199,7 @@ async fn invite(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResp
             "Choose a role. To remove one, use the button “Change role only”.",
         )
     })?;
-    let role = GrantedRole {
-        role,
-        workspace,
-        application,
-    };
+    let role = GrantedRole { role, workspace, application };
     link(&visitor, name, Some(role)).await
 }
 
@@ -223,18 +209,10 @@ async fn new_link(visitor: Visitor, (): (), form: UserForm) -> PageResult<FormRe
 }
 
 /// Creates a link for choosing a password.
-async fn link(
-    visitor: &Visitor,
-    name: UserName,
-    role: Option<GrantedRole>,
-) -> PageResult<FormResponse> {
+async fn link(visitor: &Visitor, name: UserName, role: Option<GrantedRole>) -> PageResult<FormResponse> {
     let secret = session::new_secret().map_err(|error| random_error(&error))?;
-    let request = InviteUser {
-        name: name.clone(),
-        hash: Digest::of(secret.reveal().as_bytes()),
-        ttl: INVITATION_COUNTS,
-        role,
-    };
+    let request =
+        InviteUser { name: name.clone(), hash: Digest::of(secret.reveal().as_bytes()), ttl: INVITATION_COUNTS, role };
     visitor.change(&INVITE, (), &request).await?;
     let link = format!("{}/invitation#{}", visitor.origin(), secret.reveal());
     let page = Page::new(Section::Users, "Link").fixed(html! {
@@ -249,13 +227,7 @@ async fn link(
 
 async fn set_role(visitor: Visitor, (): (), form: RoleForm) -> PageResult<FormResponse> {
     let (workspace, application) = scope(&form.place)?;
-    let request = SetRole {
-        person: Some(form.user()?),
-        group: None,
-        role: form.role()?,
-        workspace,
-        application,
-    };
+    let request = SetRole { person: Some(form.user()?), group: None, role: form.role()?, workspace, application };
     visitor.change(&SET_ROLE, (), &request).await?;
     redirect("/people")
 }

@@ -8,9 +8,7 @@ use host::{TCP_TABLES, TCP_TIME_WAIT, TcpSocket, tcp_sockets};
 /// The ID of the user whose program connects from this local address. None if the system does not tell, or if several
 /// users have connections from it, to different destinations.
 pub(super) fn of(address: SocketAddr) -> Option<u32> {
-    let tables = TCP_TABLES
-        .iter()
-        .filter_map(|table| tcp_sockets(table).ok());
+    let tables = TCP_TABLES.iter().filter_map(|table| tcp_sockets(table).ok());
     sole_owner(tables.flatten(), address)
 }
 
@@ -18,9 +16,7 @@ fn sole_owner(sockets: impl Iterator<Item = TcpSocket>, address: SocketAddr) -> 
     // The table for IPv6 lists IPv4 addresses as IPv4-mapped.
     let canonical = |address: SocketAddr| (address.ip().to_canonical(), address.port());
     let owners: BTreeSet<u32> = sockets
-        .filter(|socket| {
-            canonical(socket.local) == canonical(address) && socket.state != TCP_TIME_WAIT
-        })
+        .filter(|socket| canonical(socket.local) == canonical(address) && socket.state != TCP_TIME_WAIT)
         .map(|socket| socket.user)
         .collect();
     owners.first().copied().filter(|_| owners.len() == 1)

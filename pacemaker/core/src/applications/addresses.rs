@@ -18,18 +18,12 @@ impl State {
     pub fn console_url(&self, configured: RouterPorts) -> Option<String> {
         let hostname = self.api_hostname()?;
         let has_certificate = self.certificates.by_name().of(&hostname).is_some();
-        Some(
-            self.router_ports(configured)
-                .url(&hostname, has_certificate),
-        )
+        Some(self.router_ports(configured).url(&hostname, has_certificate))
     }
 
     /// Builds URLs of hostnames with the routers' ports, or with the `configured` ones until they are known.
     pub fn addresses(&self, configured: RouterPorts) -> Addresses<'_> {
-        Addresses {
-            ports: self.router_ports(configured),
-            certificates: self.certificates.by_name(),
-        }
+        Addresses { ports: self.router_ports(configured), certificates: self.certificates.by_name() }
     }
 }
 

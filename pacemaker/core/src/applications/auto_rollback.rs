@@ -37,32 +37,24 @@ impl State {
             && has_reached(self, application, before, Level::Healthy)
             && self.has_stayed_up(application, before);
         let reason = self.crash_reason(current).filter(|_| is_possible)?;
-        (!self.would_reopen(current, application.versions.get(&before)?))
-            .then_some((before, reason))
+        (!self.would_reopen(current, application.versions.get(&before)?)).then_some((before, reason))
     }
 
     /// True if an earlier release would reopen a type or a TCP port that the current one has closed.
     pub(crate) fn would_reopen(&self, current: &Version, earlier: &Version) -> bool {
         let is_closed = |one: &InstanceTypeSpec| {
-            current.instance_type(&one.name).is_some_and(|now| {
-                !now.is_public()
-                    || one
-                        .rules
-                        .tcp
-                        .iter()
-                        .any(|port| !now.rules.tcp.contains(port))
-            })
+            current
+                .instance_type(&one.name)
+                .is_some_and(|now| !now.is_public() || one.rules.tcp.iter().any(|port| !now.rules.tcp.contains(port)))
         };
-        self.supports(Feature::RestrictedRollbacks)
-            && earlier.types().any(|one| one.is_public() && is_closed(one))
+        self.supports(Feature::RestrictedRollbacks) && earlier.types().any(|one| one.is_public() && is_closed(one))
     }
 
     /// True if no instance of a version was restarted recently.
     pub(super) fn has_stayed_up(&self, application: &Application, version: VersionNumber) -> bool {
         let version = application.versions.get(&version);
         let mut instances = version.into_iter().flat_map(|one| self.instances_of(one));
-        !self.supports(Feature::RestartsDuringWatch)
-            || instances.all(|instance| instance.seen.restarts == 0)
+        !self.supports(Feature::RestartsDuringWatch) || instances.all(|instance| instance.seen.restarts == 0)
     }
 
     /// The failure of a type whose instances all keep crashing. None if each type has a stable one.
@@ -75,53 +67,30 @@ impl State {
             let failure = first.seen.failure.as_ref()?;
             let message = format!("instance {}: {}", first.id, failure.message);
             let is_crashing = |instance: &Instance| instance.seen.restarts > RESTARTS_TOLERATED;
-            instances
-                .all(is_crashing)
-                .then(|| truncate_message(&message))
+            instances.all(is_crashing).then(|| truncate_message(&message))
         })
     }
 }
 
 /// Plans an automatic rollback if one is needed.
-pub(crate) fn plan_rollback(
-    new_plan: &PlanBuilder<'_>,
-    application: &Application,
-) -> Option<Action> {
+pub(crate) fn plan_rollback(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let from = application.current?;
-    new_plan
-        .state
-        .auto_rollback(application)
-        .map(|_| Action::Retreat {
-            application: application.id,
-            from,
-        })
+    new_plan.state.auto_rollback(application).map(|_| Action::Retreat { application: application.id, from })
 }
 
 impl Transition<'_> {
     /// Gives a version the login and the addresses that the manifest of the crashing one requires.
     fn keep_restrictions(&mut self, from: VersionNumber, target: VersionTarget) {
-        let stricter = self
-            .version(target.application, from)
-            .map(|one| one.spec.instance_types.clone())
-            .unwrap_or_default();
+        let stricter =
+            self.version(target.application, from).map(|one| one.spec.instance_types.clone()).unwrap_or_default();
         let version = self.version(target.application, target.version);
-        for spec in version
-            .into_iter()
-            .flat_map(|one| &mut one.spec.instance_types)
-            .filter(|one| one.is_public())
-        {
+        for spec in version.into_iter().flat_map(|one| &mut one.spec.instance_types).filter(|one| one.is_public()) {
             // Any type may have taken the place of one that was renamed.
             let is_renamed = stricter.iter().all(|one| one.name != spec.name);
-            for other in stricter
-                .iter()
-                .filter(|one| is_renamed || one.name == spec.name)
-            {
+            for other in stricter.iter().filter(|one| is_renamed || one.name == spec.name) {
                 spec.rules.login |= other.rules.login;
                 let (own, others) = (&spec.rules.networks, &other.rules.networks);
-                let is_narrower = !own.is_empty()
-                    && own
-                        .iter()
-                        .all(|one| others.iter().any(|range| range.covers(one)));
+                let is_narrower = !own.is_empty() && own.iter().all(|one| others.iter().any(|range| range.covers(one)));
                 if !others.is_empty() && !is_narrower {
                     spec.rules.networks.clone_from(&other.rules.networks);
                 }
@@ -130,11 +99,7 @@ impl Transition<'_> {
     }
 
     /// Rolls back if there is still a reason to.
-    pub(crate) fn auto_rollback(
-        &mut self,
-        id: ApplicationId,
-        from: VersionNumber,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn auto_rollback(&mut self, id: ApplicationId, from: VersionNumber) -> Result<(), Rejection> {
         let application = self.state.applications.get(&id);
         let found = application
             .filter(|application| application.current == Some(from))

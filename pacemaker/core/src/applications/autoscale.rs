@@ -77,17 +77,10 @@ impl LogCommand for Autoscale {
         let application = change.state.find_application(self.application)?;
         check_idle(application)?;
         if application.current != Some(self.version) {
-            return Err(stale(format!(
-                "release {} is no longer current",
-                self.version
-            )));
+            return Err(stale(format!("release {} is no longer current", self.version)));
         }
         let quantities = [(self.instance_type.clone(), self.quantity)].into();
-        Scale {
-            application: self.application,
-            quantities,
-        }
-        .apply(change)?;
+        Scale { application: self.application, quantities }.apply(change)?;
         let scaling = Scaling {
             at: change.now(),
             quantity: self.quantity,
@@ -95,9 +88,7 @@ impl LogCommand for Autoscale {
             limit: self.limit.clone(),
         };
         if let Some(application) = change.application(self.application) {
-            application
-                .scalings
-                .insert(self.instance_type.clone(), scaling);
+            application.scalings.insert(self.instance_type.clone(), scaling);
         }
         Ok(Outcome::Done)
     }
@@ -106,38 +97,23 @@ impl LogCommand for Autoscale {
 impl State {
     /// The types to measure. Those of applications with a job wait for its end.
     pub fn scaled_types(&self) -> Vec<ScaledType> {
-        let idle = self
-            .applications
-            .values()
-            .filter(|one| one.busy_with().is_none() && !one.is_held && one.stopped.is_none());
+        let idle =
+            self.applications.values().filter(|one| one.busy_with().is_none() && !one.is_held && one.stopped.is_none());
         let current = idle.filter_map(|one| Some((one, one.current_version()?)));
-        let types = current.flat_map(|(one, version)| {
-            version
-                .types()
-                .filter_map(move |spec| self.scaled_type(one, version, spec))
-        });
+        let types = current
+            .flat_map(|(one, version)| version.types().filter_map(move |spec| self.scaled_type(one, version, spec)));
         types.collect()
     }
 
-    fn scaled_type(
-        &self,
-        application: &Application,
-        version: &Version,
-        spec: &InstanceTypeSpec,
-    ) -> Option<ScaledType> {
+    fn scaled_type(&self, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> Option<ScaledType> {
         let scale = spec.scale.clone()?;
         let running = self.instances_of(version).filter(|one| {
-            one.instance_type == spec.name
-                && one.wants_process()
-                && one.seen.state == InstanceState::Running
+            one.instance_type == spec.name && one.wants_process() && one.seen.state == InstanceState::Running
         });
         let running: Vec<_> = running.collect();
         let site = version.types().find(|spec| spec.is_public());
         let site = site.and_then(|site| {
-            Some((
-                self.backends(version, site).into_iter().next()?,
-                self.internal_host(application, version, site)?,
-            ))
+            Some((self.backends(version, site).into_iter().next()?, self.internal_host(application, version, site)?))
         });
         Some(ScaledType {
             application: application.id,
@@ -156,24 +132,16 @@ impl State {
 
     /// The command for a decision, within the range, the workspace's limits, and the `headroom` for more instances on the
     /// nodes. None if it would change nothing.
-    pub fn autoscale(
-        &self,
-        scaled: &ScaledType,
-        wanted: u32,
-        reason: String,
-        headroom: u32,
-    ) -> Option<Autoscale> {
+    pub fn autoscale(&self, scaled: &ScaledType, wanted: u32, reason: String, headroom: u32) -> Option<Autoscale> {
         let application = self.applications.get(&scaled.application)?;
         let mut version = application.current_version()?.clone();
         let capacity = scaled.running.saturating_add(headroom).max(scaled.quantity);
         let highest = scaled.scale.clamp_quantity(wanted.min(capacity));
         let mut is_allowed = |quantity: &u32| {
             version.quantities.insert(scaled.name.clone(), *quantity);
-            self.check_quota(application, &version, VersionPlacement::Current)
-                .is_ok()
+            self.check_quota(application, &version, VersionPlacement::Current).is_ok()
         };
-        let quantity =
-            (scaled.quantity.min(highest)..=highest).rfind(|quantity| is_allowed(quantity))?;
+        let quantity = (scaled.quantity.min(highest)..=highest).rfind(|quantity| is_allowed(quantity))?;
         let limit = (quantity < wanted).then_some(if quantity < highest {
             "its workspace allows no more"
         } else if quantity < scaled.scale.max {
@@ -181,10 +149,7 @@ impl State {
         } else {
             "its `max` allows no more"
         });
-        let known = application
-            .scalings
-            .get(&scaled.name)
-            .and_then(|last| last.limit.as_deref());
+        let known = application.scalings.get(&scaled.name).and_then(|last| last.limit.as_deref());
         (quantity != scaled.quantity || limit != known).then(|| Autoscale {
             application: scaled.application,
             version: scaled.version,
@@ -204,30 +169,19 @@ impl State {
     ) -> Vec<String> {
         let name = &spec.name;
         let scaling = spec.scale.as_ref().map(|ScaleSpec { min, max, .. }| {
-            let last = application
-                .scalings
-                .get(name)
-                .filter(|last| last.quantity == version.quantity(name));
-            let last = last.map_or_else(
-                String::new,
-                |Scaling {
-                     at,
-                     quantity,
-                     reason,
-                     limit,
-                 }| {
-                    let limit = limit
-                        .as_ref()
-                        .map(|limit| format!(", and {limit}"))
-                        .unwrap_or_default();
-                    format!("; it has had {quantity} since {at}, because {reason}{limit}")
-                },
-            );
+            let last = application.scalings.get(name).filter(|last| last.quantity == version.quantity(name));
+            let last = last.map_or_else(String::new, |Scaling { at, quantity, reason, limit }| {
+                let limit = limit.as_ref().map(|limit| format!(", and {limit}")).unwrap_or_default();
+                format!("; it has had {quantity} since {at}, because {reason}{limit}")
+            });
             format!("`{name}` scales from {min} to {max} instances{last}")
         });
         let sleeping = spec.sleep.map(|sleep| {
             let asleep = self.instances_of(version).filter(|one| one.instance_type == *name && self.is_asleep(one));
-            format!("`{name}` sleeps after {sleep} without requests, until the next one; instances asleep now: {}", asleep.count())
+            format!(
+                "`{name}` sleeps after {sleep} without requests, until the next one; instances asleep now: {}",
+                asleep.count()
+            )
         });
         scaling.into_iter().chain(sleeping).collect()
     }

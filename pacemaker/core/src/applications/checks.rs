@@ -17,34 +17,26 @@ impl State {
     pub(crate) fn check_instances(&self, added: u32) -> Result<(), Rejection> {
         let added = usize::try_from(added).unwrap_or(usize::MAX);
         if self.instances.len().saturating_add(added) > INSTANCES_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "the cluster would have more than {INSTANCES_MAX} instances, which is the limit"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("the cluster would have more than {INSTANCES_MAX} instances, which is the limit")));
         }
         Ok(())
     }
 
     pub(crate) fn find_application(&self, id: ApplicationId) -> Result<&Application, Rejection> {
-        self.applications.get(&id).ok_or_else(|| {
-            RejectionCode::ApplicationNotFound.with(format!("there is no application {id}"))
-        })
+        self.applications
+            .get(&id)
+            .ok_or_else(|| RejectionCode::ApplicationNotFound.with(format!("there is no application {id}")))
     }
 
     /// Refuses a version that would exceed the number of crons per cell.
-    pub(crate) fn check_crons(
-        &self,
-        existing: Option<&Application>,
-        wanted: usize,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn check_crons(&self, existing: Option<&Application>, wanted: usize) -> Result<(), Rejection> {
         let others = usize::try_from(self.cron_index.crons).unwrap_or(usize::MAX);
         let current = existing.map_or(0, |application| application.crons.len());
-        let total = others
-            .saturating_sub(current)
-            .saturating_add(wanted.max(current));
+        let total = others.saturating_sub(current).saturating_add(wanted.max(current));
         if wanted > 0 && total > CRONS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "the cluster would have more than {CRONS_MAX} crons, which is the limit"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("the cluster would have more than {CRONS_MAX} crons, which is the limit")));
         }
         Ok(())
     }
@@ -58,14 +50,9 @@ pub(crate) fn check_idle(application: &Application) -> Result<(), Rejection> {
 
 pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
     // A new version could add a directory that the move does not know. Moves of protocol version 3 allowed that.
-    if application
-        .outgoing_move()
-        .is_some_and(|order| !application.is_held || order.stage.is_some())
-    {
-        let reason = format!(
-            "`{}` is being moved: wait, or abort its job, which `pm job list` shows",
-            application.name
-        );
+    if application.outgoing_move().is_some_and(|order| !application.is_held || order.stage.is_some()) {
+        let reason =
+            format!("`{}` is being moved: wait, or abort its job, which `pm job list` shows", application.name);
         return Err(RejectionCode::Busy.with(reason));
     }
     if application.update.is_some() && application.job.is_none() {
@@ -75,10 +62,8 @@ pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
         )));
     }
     if application.stopped == Some(Stopped::Publishing) {
-        return Err(RejectionCode::VersionState.with(format!(
-            "`{}` is being published: wait, or abort the job of its copy",
-            application.name
-        )));
+        return Err(RejectionCode::VersionState
+            .with(format!("`{}` is being published: wait, or abort the job of its copy", application.name)));
     }
     match application.busy_with() {
         None => Ok(()),
@@ -89,25 +74,14 @@ pub(crate) fn check_busy(application: &Application) -> Result<(), Rejection> {
     }
 }
 
-pub(crate) fn check_prepared(
-    application: &Application,
-    version: &Version,
-) -> Result<(), Rejection> {
+pub(crate) fn check_prepared(application: &Application, version: &Version) -> Result<(), Rejection> {
     if version.package.is_some() {
         return Ok(());
     }
-    Err(version_state(
-        application,
-        version,
-        "was never built: deploy again",
-    ))
+    Err(version_state(application, version, "was never built: deploy again"))
 }
 
-pub(crate) fn check_not_current(
-    application: &Application,
-    version: &Version,
-    action: &str,
-) -> Result<(), Rejection> {
+pub(crate) fn check_not_current(application: &Application, version: &Version, action: &str) -> Result<(), Rejection> {
     if application.current == Some(version.number) {
         return Err(version_state(
             application,
@@ -118,15 +92,8 @@ pub(crate) fn check_not_current(
     Ok(())
 }
 
-pub(crate) fn version_state(
-    application: &Application,
-    version: &Version,
-    problem: &str,
-) -> Rejection {
-    RejectionCode::VersionState.with(format!(
-        "release {} of `{}` {problem}",
-        version.number, application.name
-    ))
+pub(crate) fn version_state(application: &Application, version: &Version, problem: &str) -> Rejection {
+    RejectionCode::VersionState.with(format!("release {} of `{}` {problem}", version.number, application.name))
 }
 
 impl From<SpecError> for Rejection {
@@ -149,33 +116,22 @@ pub(crate) fn check_cron_key(key: Option<&Secret>) -> Result<(), Rejection> {
     if key.is_none_or(is_valid) {
         return Ok(());
     }
-    Err(RejectionCode::Invalid.with(format!(
-        "the key that signs requests of crons must have {CRON_KEY_DIGITS} hexadecimal digits"
-    )))
+    Err(RejectionCode::Invalid
+        .with(format!("the key that signs requests of crons must have {CRON_KEY_DIGITS} hexadecimal digits")))
 }
 
 pub(crate) fn instances_of(spec: &VersionSpec) -> u32 {
-    spec.instance_types
-        .iter()
-        .map(|instance_type| instance_type.quantity)
-        .fold(0, u32::saturating_add)
+    spec.instance_types.iter().map(|instance_type| instance_type.quantity).fold(0, u32::saturating_add)
 }
 
 pub(crate) fn wanted_instances(version: &Version) -> u32 {
-    version
-        .quantities
-        .values()
-        .copied()
-        .fold(0, u32::saturating_add)
+    version.quantities.values().copied().fold(0, u32::saturating_add)
 }
 
 /// Refuses another version if the application has the maximum and none of them can be dropped.
 pub(crate) fn check_version_limit(application: &Application) -> Result<(), Rejection> {
     let has_space = application.versions.len() < VERSIONS_PER_APPLICATION_MAX
-        || application
-            .versions
-            .values()
-            .any(|version| is_removable(application, version));
+        || application.versions.values().any(|version| is_removable(application, version));
     if has_space {
         return Ok(());
     }

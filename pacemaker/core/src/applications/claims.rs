@@ -32,21 +32,17 @@ pub(crate) fn check_claims(
     for name in state.names_of(application, version) {
         if name.len() > HOSTNAME_MAX_BYTES {
             return Err(RejectionCode::Invalid.with(format!(
-                    "the hostname `{name}` would be longer than {HOSTNAME_MAX_BYTES} bytes: use shorter names"
-                ),
-            ));
+                "the hostname `{name}` would be longer than {HOSTNAME_MAX_BYTES} bytes: use shorter names"
+            )));
         }
         check_free(state, application, &name)?;
         if !claimed.insert(name.clone()) {
-            return Err(RejectionCode::Invalid.with(format!(
-                "two instance types of the release claim the hostname `{name}`"
-            )));
+            return Err(
+                RejectionCode::Invalid.with(format!("two instance types of the release claim the hostname `{name}`"))
+            );
         }
     }
-    for pattern in version
-        .types()
-        .flat_map(|instance_type| &instance_type.hostnames)
-    {
+    for pattern in version.types().flat_map(|instance_type| &instance_type.hostnames) {
         check_wildcard(state, application, pattern)?;
         if state.supports(Feature::HostnameClaims) {
             check_parents(state, application, pattern)?;
@@ -56,11 +52,7 @@ pub(crate) fn check_claims(
 }
 
 /// Refuses a hostname that the application may not use.
-pub(super) fn check_name(
-    state: &State,
-    application: &Application,
-    name: &HostPattern,
-) -> Result<(), Rejection> {
+pub(super) fn check_name(state: &State, application: &Application, name: &HostPattern) -> Result<(), Rejection> {
     check_free(state, application, name.as_str())?;
     check_wildcard(state, application, name)
 }
@@ -92,13 +84,10 @@ fn check_unreserved(state: &State, application: &Application, name: &str) -> Res
     for hostname in state.cluster_hostnames() {
         let api = format!("{API_LABEL}.{hostname}");
         if name == api || has_rule && (name == hostname || is_under(name, &api)) {
-            return refuse(format!(
-                "the cluster itself uses `{name}`: choose another hostname"
-            ));
+            return refuse(format!("the cluster itself uses `{name}`: choose another hostname"));
         }
         // The answer is the same whether or not the application exists, so that it does not reveal this.
-        if has_rule && looks_generated(name, hostname) && !has_own_suffix(state, application, name)
-        {
+        if has_rule && looks_generated(name, hostname) && !has_own_suffix(state, application, name) {
             return refuse(format!(
                 "`{name}` is reserved: hostnames of the form `TYPE.APP.WORKSPACE.{hostname}` belong to the application that they name"
             ));
@@ -111,15 +100,11 @@ fn check_unreserved(state: &State, application: &Application, name: &str) -> Res
 pub(crate) fn conflicts_with_cluster(name: &str, hostname: &str) -> bool {
     is_under(name, &format!("{API_LABEL}.{hostname}"))
         || looks_generated(name, hostname)
-        || name
-            .strip_prefix("*.")
-            .is_some_and(|base| overlap(base, hostname))
+        || name.strip_prefix("*.").is_some_and(|base| overlap(base, hostname))
 }
 
 fn looks_generated(name: &str, hostname: &str) -> bool {
-    let prefix = name
-        .strip_suffix(hostname)
-        .and_then(|one| one.strip_suffix('.'));
+    let prefix = name.strip_suffix(hostname).and_then(|one| one.strip_suffix('.'));
     prefix.is_some_and(|prefix| prefix.split('.').count() >= GENERATED_LABELS)
 }
 
@@ -146,11 +131,7 @@ fn is_under(name: &str, parent: &str) -> bool {
 /// Refuses a wildcard that covers names generated for other applications.
 ///
 /// A generated name is in the table only while its version runs. At other times, the wildcard would get its requests.
-fn check_wildcard(
-    state: &State,
-    application: &Application,
-    pattern: &HostPattern,
-) -> Result<(), Rejection> {
+fn check_wildcard(state: &State, application: &Application, pattern: &HostPattern) -> Result<(), Rejection> {
     let Some(base) = pattern.as_str().strip_prefix("*.") else {
         return Ok(());
     };
@@ -161,17 +142,12 @@ fn check_wildcard(
         return Ok(());
     }
     Err(RejectionCode::HostnameTaken.with(format!(
-            "the wildcard `{pattern}` covers hostnames that the cluster generates under `{hostname}`: choose one outside it"
-        ),
-    ))
+        "the wildcard `{pattern}` covers hostnames that the cluster generates under `{hostname}`: choose one outside it"
+    )))
 }
 
 /// Refuses a new name below a wildcard of another workspace, because its cookies would be shared.
-pub(super) fn check_parents(
-    state: &State,
-    application: &Application,
-    name: &HostPattern,
-) -> Result<(), Rejection> {
+pub(super) fn check_parents(state: &State, application: &Application, name: &HostPattern) -> Result<(), Rejection> {
     if state.claims.get(name.as_str()) == Some(&application.id) {
         return Ok(());
     }
@@ -183,9 +159,7 @@ pub(super) fn check_parents(
             let reason = format!(
                 "`{name}` is covered by `*.{parent}`, which belongs to an application of another workspace: choose another hostname"
             );
-            return Err(RejectionCode::HostnameTaken
-                .with(reason)
-                .because_of(owner.id));
+            return Err(RejectionCode::HostnameTaken.with(reason).because_of(owner.id));
         }
         rest = parent;
     }
@@ -209,8 +183,6 @@ impl Transition<'_> {
             return;
         };
         let remaining = self.state.claims_of(application);
-        self.state
-            .claims
-            .retain(|name, owner| *owner != id || remaining.contains(name));
+        self.state.claims.retain(|name, owner| *owner != id || remaining.contains(name));
     }
 }

@@ -74,14 +74,8 @@ impl LogCommand for ForgetHostname {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let name = self.hostname.as_str();
-        if !change
-            .state
-            .old_hostnames()
-            .any(|previous| previous == name)
-        {
-            let reason = format!(
-                "`{name}` is not a former hostname of the cluster: `pm cluster hostname` lists them"
-            );
+        if !change.state.old_hostnames().any(|previous| previous == name) {
+            let reason = format!("`{name}` is not a former hostname of the cluster: `pm cluster hostname` lists them");
             return Err(RejectionCode::Invalid.with(reason));
         }
         if let Some(cluster) = &mut change.state.cluster {
@@ -97,12 +91,9 @@ fn check_chosen_names(state: &State, hostname: &str) -> Result<(), Rejection> {
     for application in state.applications.values() {
         let versions = application.versions.values();
         let types = versions.flat_map(|version| &version.spec.instance_types);
-        let mut chosen = types
-            .flat_map(|one| &one.hostnames)
-            .chain(application.domains.keys());
-        let is_reserved = |name: &str| {
-            conflicts_with_cluster(name, hostname) && !has_own_suffix(state, application, name)
-        };
+        let mut chosen = types.flat_map(|one| &one.hostnames).chain(application.domains.keys());
+        let is_reserved =
+            |name: &str| conflicts_with_cluster(name, hostname) && !has_own_suffix(state, application, name);
         if let Some(name) = chosen.find(|name| is_reserved(name.as_str())) {
             let reason = format!(
                 "`{}` uses `{name}`, which would be reserved under `{hostname}`: choose another hostname",

@@ -36,11 +36,7 @@ impl Version {
 
 impl State {
     /// Binds a version that is about to be added to the node of its application's files, or chooses a node for them.
-    pub(crate) fn bind_to_files(
-        &self,
-        application: &mut Application,
-        version: &mut Version,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn bind_to_files(&self, application: &mut Application, version: &mut Version) -> Result<(), Rejection> {
         self.bind_to_written_files(application, version, None)
     }
 
@@ -61,19 +57,10 @@ impl State {
         let is_first_keep = !version.spec.keep.is_empty() && !application.has_files;
         let writers = is_first_keep.then(|| self.nodes_of_writers(application));
         let earlier = || self.last_node_of(application, &version.spec);
-        let node = writers
-            .and_then(|nodes| nodes.first().copied().or_else(earlier))
-            .or(node);
-        let written_on = written_on.filter(|id| {
-            is_first_keep
-                && self
-                    .nodes
-                    .get(id)
-                    .is_some_and(|node| can_run(node, &version.spec))
-        });
-        let node = written_on
-            .or(node)
-            .or_else(|| self.node_for_files(&version.spec));
+        let node = writers.and_then(|nodes| nodes.first().copied().or_else(earlier)).or(node);
+        let written_on = written_on
+            .filter(|id| is_first_keep && self.nodes.get(id).is_some_and(|node| can_run(node, &version.spec)));
+        let node = written_on.or(node).or_else(|| self.node_for_files(&version.spec));
         let Some(record) = node.and_then(|node| self.nodes.get(&node)) else {
             return Err(RejectionCode::NotOffered.with(format!(
                     "no node can run every instance type of `{}`, which its files (`paasmaker.service.filesystem`) require: change `placement` or `runtime`, or what the nodes have (`pm node show N`)",
@@ -107,8 +94,7 @@ impl State {
         let placed = self.instances_of_application(application);
         let removed = application.gone.iter().map(|one| (one.id, one.node));
         let all = placed.map(|one| (one.id, one.node)).chain(removed);
-        let suitable =
-            all.filter(|(_, node)| self.nodes.get(node).is_some_and(|node| can_run(node, spec)));
+        let suitable = all.filter(|(_, node)| self.nodes.get(node).is_some_and(|node| can_run(node, spec)));
         suitable.max().map(|(_, node)| node)
     }
 
@@ -129,9 +115,7 @@ impl State {
     /// The best node for an application's files, wherever they are now.
     pub(crate) fn new_node_for(&self, application: &Application) -> Option<NodeId> {
         let mut versions = application.versions.values();
-        let mut version = versions
-            .rfind(|version| version.directories().next().is_some())?
-            .clone();
+        let mut version = versions.rfind(|version| version.directories().next().is_some())?.clone();
         version.pin_to_data_node(None);
         self.node_for_files(&version.spec)
     }
@@ -190,12 +174,9 @@ impl Transition<'_> {
     /// Chooses another node for the files of an application, if one can run it.
     pub(super) fn reassign_files(&mut self, id: ApplicationId, lost: NodeId) {
         let application = self.state.applications.get(&id);
-        let node = application
-            .and_then(|one| self.state.new_node_for(one))
-            .filter(|node| *node != lost);
-        let Some(key) = node
-            .and_then(|node| self.state.nodes.get(&node))
-            .map(|record| record.node.description.key.clone())
+        let node = application.and_then(|one| self.state.new_node_for(one)).filter(|node| *node != lost);
+        let Some(key) =
+            node.and_then(|node| self.state.nodes.get(&node)).map(|record| record.node.description.key.clone())
         else {
             // The application waits for a suitable node.
             return;

@@ -78,11 +78,7 @@ impl DeleteApplication {
     }
 
     /// Begins the deletion without the checks for requests of users, with `first` before its other steps.
-    pub(crate) fn begin(
-        &self,
-        change: &mut Transition<'_>,
-        first: Option<StepName>,
-    ) -> Result<Outcome, Rejection> {
+    pub(crate) fn begin(&self, change: &mut Transition<'_>, first: Option<StepName>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
         if application.versions.is_empty() {
             return Err(no_versions(application));
@@ -138,17 +134,12 @@ impl Transition<'_> {
             return;
         };
         let serves = application.serves.clone();
-        let left_behind: Vec<InstanceId> = application
-            .versions
-            .values()
-            .flat_map(|version| version.instances.iter().copied())
-            .collect();
+        let left_behind: Vec<InstanceId> =
+            application.versions.values().flat_map(|version| version.instances.iter().copied()).collect();
         for instance in left_behind {
             self.remove_instance(instance);
         }
-        let owner = serves
-            .as_ref()
-            .and_then(|serves| self.application(serves.application));
+        let owner = serves.as_ref().and_then(|serves| self.application(serves.application));
         if let Some((owner, serves)) = owner.zip(serves.as_ref()) {
             owner.servers.remove(&serves.service);
         }
@@ -167,10 +158,7 @@ impl Transition<'_> {
         };
         let logs = application.gone.iter().map(|one| one.node);
         let standby = &application.file_standby;
-        let copies = standby
-            .copies()
-            .map(|copy| copy.node)
-            .chain(standby.former.keys().copied());
+        let copies = standby.copies().map(|copy| copy.node).chain(standby.former.keys().copied());
         let nodes: BTreeSet<NodeId> = logs.chain(application.data_node).chain(copies).collect();
         for node in nodes {
             if let Some(node) = self.node(node) {

@@ -110,11 +110,7 @@ impl State {
             suggested_keep: version.spec.keep.clone(),
             has_fetched_languages: version.spec.fetched_languages().next().is_some(),
             tools: version.spec.tools().into_iter().cloned().collect(),
-            pinned: version
-                .types()
-                .filter(|spec| spec.runtime.image().is_some())
-                .cloned()
-                .collect(),
+            pinned: version.types().filter(|spec| spec.runtime.image().is_some()).cloned().collect(),
         })
     }
 }
@@ -172,30 +168,20 @@ impl Deploy {
         let workspace = state.find_workspace(&self.workspace)?.id;
         let source = find_package(state, &self.source)?;
         let built = self.package.as_ref();
-        let built = built
-            .map(|digest| find_package(state, digest))
-            .transpose()?;
-        if self
-            .revision
-            .as_ref()
-            .is_some_and(|revision| !revision.is_short())
-        {
-            return Err(RejectionCode::LimitExceeded.with(
-                "each text that describes a commit can have at most 200 characters".to_owned(),
-            ));
-        }
-        if self
-            .origin
-            .as_ref()
-            .is_some_and(|origin| !origin.is_short())
-        {
+        let built = built.map(|digest| find_package(state, digest)).transpose()?;
+        if self.revision.as_ref().is_some_and(|revision| !revision.is_short()) {
             return Err(RejectionCode::LimitExceeded
-                .with("the origin of a source can have at most 500 bytes".to_owned()));
+                .with("each text that describes a commit can have at most 200 characters".to_owned()));
+        }
+        if self.origin.as_ref().is_some_and(|origin| !origin.is_short()) {
+            return Err(
+                RejectionCode::LimitExceeded.with("the origin of a source can have at most 500 bytes".to_owned())
+            );
         }
         if self.manifest.len() > MANIFEST_MAX_BYTES {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "a manifest can have at most {MANIFEST_MAX_BYTES} bytes"
-            )));
+            return Err(
+                RejectionCode::LimitExceeded.with(format!("a manifest can have at most {MANIFEST_MAX_BYTES} bytes"))
+            );
         }
         check_spec(&self.spec)?;
         check_cron_key(self.cron_key.as_ref())?;
@@ -208,16 +194,14 @@ impl Deploy {
             application.check_names(&self.spec.services)?;
             check_version_limit(application)?;
         } else if state.applications.len() >= APPLICATIONS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "the cluster has {APPLICATIONS_MAX} applications, which is the limit"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit")));
         }
         state.check_instances(instances_of(&self.spec))?;
         state.check_crons(existing, crons_of(&self.spec))?;
         let application = existing.cloned();
-        let application = application.unwrap_or_else(|| {
-            Application::new(&state.counters, workspace, self.spec.application.clone())
-        });
+        let application =
+            application.unwrap_or_else(|| Application::new(&state.counters, workspace, self.spec.application.clone()));
         let (mut application, mut version) = self.draft(application, source, built, change);
         complete(&mut application, &mut version)?;
         application.add_secrets(&mut version, &self.secrets);
@@ -227,14 +211,8 @@ impl Deploy {
         change.state.check_data(&application, &version)?;
         application.check_keep(&version)?;
         change.state.bind_to_files(&mut application, &mut version)?;
-        let placement = if self.promote {
-            VersionPlacement::Current
-        } else {
-            VersionPlacement::Beside
-        };
-        change
-            .state
-            .check_quota(&application, &version, placement)?;
+        let placement = if self.promote { VersionPlacement::Current } else { VersionPlacement::Beside };
+        change.state.check_quota(&application, &version, placement)?;
         let claimed = check_claims(change.state, &application, &version)?;
         Ok(self.begin(change, (application, version), claimed))
     }
@@ -248,10 +226,7 @@ impl Deploy {
     ) -> Outcome {
         let mut steps = steps_of_deployment(&self.spec, self.promote, change.state.protocol);
         steps.retain(|step| self.package.is_none() || *step != StepName::Prepare);
-        let is_update = self.promote
-            && change
-                .state
-                .needs_backup_first(&application, &version, self.backs_up);
+        let is_update = self.promote && change.state.needs_backup_first(&application, &version, self.backs_up);
         if is_update {
             add_backup_step(&mut steps);
         }
@@ -276,9 +251,7 @@ impl Deploy {
         built: Option<PackageReference>,
         change: &Transition<'_>,
     ) -> (Application, Version) {
-        change
-            .state
-            .inherit_access(&mut application, self.settings_of);
+        change.state.inherit_access(&mut application, self.settings_of);
         if application.cron_key.is_none() {
             application.cron_key.clone_from(&self.cron_key);
         }
@@ -289,10 +262,7 @@ impl Deploy {
         let unbuilt = self.spec.prepare.is_none().then(|| source.clone());
         let package = built.or(unbuilt);
         let mut settings = application.settings().clone();
-        if let Some(copy) = self
-            .settings_of
-            .and_then(|source| change.state.settings_to_copy(source, &self.workspace))
-        {
+        if let Some(copy) = self.settings_of.and_then(|source| change.state.settings_to_copy(source, &self.workspace)) {
             copy.apply_to(&mut settings);
         }
         let latest = application.current_or_newest();
@@ -304,20 +274,11 @@ impl Deploy {
             spec: change.state.with_workspace(&application, &self.spec),
             manifest: self.manifest.clone(),
             source,
-            state: if package.is_some() {
-                VersionState::Prepared
-            } else {
-                VersionState::New
-            },
+            state: if package.is_some() { VersionState::Prepared } else { VersionState::New },
             package,
             created: change.now(),
             by: change.by.clone(),
-            quantities: self
-                .spec
-                .instance_types
-                .iter()
-                .map(|spec| (spec.name.clone(), spec.quantity))
-                .collect(),
+            quantities: self.spec.instance_types.iter().map(|spec| (spec.name.clone(), spec.quantity)).collect(),
             goal: VersionGoal::Absent,
             instances: BTreeSet::new(),
             credentials: None,
@@ -329,17 +290,11 @@ impl Deploy {
             revision: self.revision.clone(),
             retreat: None,
             overrides: application.overrides().clone(),
-            workspace_secrets: change
-                .state
-                .secrets_from_workspace(&application, &self.spec),
+            workspace_secrets: change.state.secrets_from_workspace(&application, &self.spec),
             untouched: BTreeSet::new(),
             adopted: BTreeMap::new(),
-            imported: latest
-                .map(|version| version.imported.clone())
-                .unwrap_or_default(),
-            seeds: latest
-                .map(|version| version.seeds.clone())
-                .unwrap_or_default(),
+            imported: latest.map(|version| version.imported.clone()).unwrap_or_default(),
+            seeds: latest.map(|version| version.seeds.clone()).unwrap_or_default(),
             is_untried: change.state.supports(Feature::AutomaticRollbacks),
         };
         (application, version)
@@ -389,10 +344,7 @@ impl Transition<'_> {
                 .versions
                 .values()
                 .filter(|version| version.number != newest && is_removable(application, version))
-                .filter(|version| {
-                    !protocol.supports(Feature::RetainedServices)
-                        || !is_last_user(application, version)
-                })
+                .filter(|version| !protocol.supports(Feature::RetainedServices) || !is_last_user(application, version))
                 .min_by_key(|version| {
                     let is_restart = version.repeats.is_some() && version.change.is_none();
                     (!is_restart, version.number)

@@ -45,38 +45,26 @@ impl State {
         let mut owners = Owners::default();
         for (id, application) in &self.applications {
             for backup in application.backup_contents() {
-                owners
-                    .packages
-                    .insert(&backup.digest, (*id, |row| &mut row.backups));
+                owners.packages.insert(&backup.digest, (*id, |row| &mut row.backups));
             }
             for version in application.versions.values() {
                 owners.versions.insert(version.id, *id);
                 for toolchain in version.spec.toolchains() {
-                    owners
-                        .packages
-                        .insert(&toolchain.package.digest, (*id, |row| &mut row.toolchains));
+                    owners.packages.insert(&toolchain.package.digest, (*id, |row| &mut row.toolchains));
                 }
                 for package in version.own_packages() {
-                    owners
-                        .packages
-                        .insert(&package.digest, (*id, |row| &mut row.versions));
+                    owners.packages.insert(&package.digest, (*id, |row| &mut row.versions));
                 }
             }
         }
         owners
     }
 
-    fn by_application(
-        &self,
-        owners: &Owners<'_>,
-        measured: &DiskMeasurement,
-    ) -> Vec<ApplicationDisk> {
+    fn by_application(&self, owners: &Owners<'_>, measured: &DiskMeasurement) -> Vec<ApplicationDisk> {
         let mut rows: BTreeMap<ApplicationId, ApplicationDisk> = BTreeMap::new();
         for (part, bytes) in measured.parts.iter().chain(&measured.newer_parts) {
             let owner = self.owner_of(owners, part);
-            let Some(((id, empty), column)) =
-                owner.and_then(|(id, column)| Some((self.empty_row(id)?, column)))
-            else {
+            let Some(((id, empty), column)) = owner.and_then(|(id, column)| Some((self.empty_row(id)?, column))) else {
                 continue;
             };
             let sum = column(rows.entry(id).or_insert(empty));

@@ -39,11 +39,7 @@ pub struct RemoveDomain {
 
 impl LogCommand for AddDomain {
     fn needs(&self) -> Option<Feature> {
-        Some(
-            self.redirect_to
-                .as_ref()
-                .map_or(Feature::Domains, |_| Feature::Rules),
-        )
+        Some(self.redirect_to.as_ref().map_or(Feature::Domains, |_| Feature::Rules))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -57,17 +53,13 @@ impl LogCommand for AddDomain {
         check_domain(change.state, application, name, self.redirect_to.as_ref())?;
         let instance_type = serving_type(application, name, self.instance_type.as_ref())?;
         if application.domains.len() >= HOSTNAMES_PER_VERSION_MAX {
-            let reason =
-                format!("an application can have at most {HOSTNAMES_PER_VERSION_MAX} domains");
+            let reason = format!("an application can have at most {HOSTNAMES_PER_VERSION_MAX} domains");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
         if let Some(application) = change.application(id) {
             application.domains.insert(name.clone(), instance_type);
             match &self.redirect_to {
-                Some(target) => application
-                    .rules
-                    .redirects
-                    .insert(name.clone(), target.clone()),
+                Some(target) => application.rules.redirects.insert(name.clone(), target.clone()),
                 None => application.rules.redirects.remove(name),
             };
         }
@@ -94,9 +86,7 @@ impl LogCommand for RemoveDomain {
             let is_in_manifest = versions.any(|version| in_manifest(version, name));
             let owner = &application.name;
             let reason = match is_in_manifest {
-                true => format!(
-                    "`{name}` comes from the manifest of `{owner}`: remove it there, and deploy"
-                ),
+                true => format!("`{name}` comes from the manifest of `{owner}`: remove it there, and deploy"),
                 false => {
                     format!("`{owner}` has no domain `{name}`: `pm domain list {owner}` shows them")
                 }
@@ -116,8 +106,7 @@ impl Application {
     /// The hostname to which a domain redirects.
     pub(crate) fn redirect_of(&self, domain: &str) -> Option<HostPattern> {
         let mut all = self.rules.redirects.iter();
-        all.find(|(name, _)| name.as_str() == domain)
-            .map(|(_, target)| target.clone())
+        all.find(|(name, _)| name.as_str() == domain).map(|(_, target)| target.clone())
     }
 
     /// The domains that no instance type of a version answers, and the type that was chosen for each.
@@ -126,16 +115,11 @@ impl Application {
         version: &Version,
     ) -> impl Iterator<Item = (&HostPattern, &InstanceTypeName)> {
         let domains = self.domains.iter();
-        domains.filter(move |(name, wanted)| {
-            answers(version, wanted).is_none() && !in_manifest(version, name)
-        })
+        domains.filter(move |(name, wanted)| answers(version, wanted).is_none() && !in_manifest(version, name))
     }
 }
 
-fn find<'change>(
-    change: &'change Transition<'_>,
-    id: ApplicationId,
-) -> Result<&'change Application, Rejection> {
+fn find<'change>(change: &'change Transition<'_>, id: ApplicationId) -> Result<&'change Application, Rejection> {
     change.state.applications.get(&id).ok_or_else(|| {
         let reason = format!("there is no application {id}");
         RejectionCode::ApplicationNotFound.with(reason)
@@ -148,8 +132,7 @@ pub(crate) fn check_redirect(
     name: &HostPattern,
     target: &HostPattern,
 ) -> Result<(), Rejection> {
-    let mut chain =
-        std::iter::successors(Some(target), |one| application.rules.redirects.get(*one));
+    let mut chain = std::iter::successors(Some(target), |one| application.rules.redirects.get(*one));
     let reason = if target.as_str().starts_with('*') {
         format!("`{target}` is a wildcard: redirect to a single hostname")
     } else if chain.any(|one| one == name) {
@@ -161,27 +144,18 @@ pub(crate) fn check_redirect(
 }
 
 /// Refuses names that the cluster generates for the application itself.
-fn check_chosen(
-    state: &State,
-    application: &Application,
-    name: &HostPattern,
-) -> Result<(), Rejection> {
+fn check_chosen(state: &State, application: &Application, name: &HostPattern) -> Result<(), Rejection> {
     let mut versions = application.versions.values();
     let is_generated = versions.any(|version| {
         let mut types = version.types();
         types.any(|one| {
             let version_names = state.version_hostname(application, version, one);
-            let mut generated = state
-                .type_hostnames(application, &one.name)
-                .chain(version_names);
+            let mut generated = state.type_hostnames(application, &one.name).chain(version_names);
             generated.any(|generated| generated == name.as_str())
         })
     });
     if is_generated {
-        let reason = format!(
-            "the cluster already routes `{name}` to `{}`",
-            application.name
-        );
+        let reason = format!("the cluster already routes `{name}` to `{}`", application.name);
         return Err(RejectionCode::Invalid.with(reason));
     }
     Ok(())
@@ -199,16 +173,11 @@ pub(super) fn answers<'version>(
 
 fn routed(version: &Version) -> Vec<&InstanceTypeName> {
     let types = version.types();
-    types
-        .filter(|instance_type| instance_type.is_public())
-        .map(|instance_type| &instance_type.name)
-        .collect()
+    types.filter(|instance_type| instance_type.is_public()).map(|instance_type| &instance_type.name).collect()
 }
 
 /// The default instance type for a domain: the only one that can answer, or `web`.
-fn default_type<'version>(
-    routed: &[&'version InstanceTypeName],
-) -> Option<&'version InstanceTypeName> {
+fn default_type<'version>(routed: &[&'version InstanceTypeName]) -> Option<&'version InstanceTypeName> {
     match routed {
         [only] => Some(only),
         _ => routed.iter().find(|name| name.as_str() == "web").copied(),
@@ -250,11 +219,7 @@ fn serving_type(
         let names: Vec<&str> = routed.iter().map(|name| name.as_str()).collect();
         let reason = match names.is_empty() {
             true => format!("no instance type of `{}` takes requests", application.name),
-            false => format!(
-                "choose the instance type that answers: `{}` has {}",
-                application.name,
-                names.join(", ")
-            ),
+            false => format!("choose the instance type that answers: `{}` has {}", application.name, names.join(", ")),
         };
         RejectionCode::InstanceTypeNotFound.with(reason)
     })

@@ -31,11 +31,7 @@ impl LogCommand for Expire {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let is_announced = state.applications.get(&self.application)?.expires.is_some();
-        let text = if is_announced {
-            "deleted, because it has expired"
-        } else {
-            "announced its expiry"
-        };
+        let text = if is_announced { "deleted, because it has expired" } else { "announced its expiry" };
         Some(AuditMessage::application(self.application, text.to_owned()))
     }
 
@@ -58,14 +54,8 @@ impl LogCommand for Expire {
 impl State {
     /// The applications whose deletion must be announced or begun.
     pub fn due_expiries(&self, now: Timestamp) -> Vec<Expire> {
-        let due = self
-            .applications
-            .values()
-            .filter(|one| self.due_notice(one, now).is_some());
-        due.map(|one| Expire {
-            application: one.id,
-        })
-        .collect()
+        let due = self.applications.values().filter(|one| self.due_notice(one, now).is_some());
+        due.map(|one| Expire { application: one.id }).collect()
     }
 
     /// The length of an application's notice, if it must begin now or is over.
@@ -76,12 +66,8 @@ impl State {
         let lifetime = self.workspaces.get(&application.workspace)?.policy.expiry?;
         let notice = Span(lifetime.0 / 4).min(NOTICE_MAX);
         let released = application.versions.values().next_back()?.created;
-        let due = application
-            .expires
-            .unwrap_or_else(|| released.after(lifetime).before(notice));
-        let is_saved = |service: &ServiceSpec| {
-            !service.has_data() || self.can_back_up(application.id, &service.name)
-        };
+        let due = application.expires.unwrap_or_else(|| released.after(lifetime).before(notice));
+        let is_saved = |service: &ServiceSpec| !service.has_data() || self.can_back_up(application.id, &service.name);
         let may_delete = || {
             application.serves.is_none()
                 && application.busy_with().is_none()
@@ -102,11 +88,8 @@ impl State {
 impl Transition<'_> {
     /// Withdraws the announcements in a workspace, whose policy has changed.
     pub(crate) fn withdraw_expiries(&mut self, workspace: WorkspaceId) {
-        let announced = self
-            .state
-            .applications
-            .values()
-            .filter(|one| one.workspace == workspace && one.expires.is_some());
+        let announced =
+            self.state.applications.values().filter(|one| one.workspace == workspace && one.expires.is_some());
         for id in announced.map(|one| one.id).collect::<Vec<_>>() {
             if let Some(application) = self.application(id) {
                 application.expires = None;

@@ -16,20 +16,13 @@ use crate::state::State;
 
 impl State {
     /// Answers `pm why` for an application.
-    pub fn explain_application(
-        &self,
-        application: ApplicationId,
-        reports: &NodeReports,
-    ) -> Option<Explanation> {
+    pub fn explain_application(&self, application: ApplicationId, reports: &NodeReports) -> Option<Explanation> {
         let application = self.applications.get(&application)?;
         let workspace = self.workspaces.get(&application.workspace)?;
         let services = application.services.iter();
         let lost = services.filter_map(|service| {
             let cause = self.absence_of(application, &service.name)?;
-            Some(format!(
-                "the data of `{}` is missing: {cause}",
-                service.name
-            ))
+            Some(format!("the data of `{}` is missing: {cause}", service.name))
         });
         let mut lines = vec![format!("state: {}", self.condition(application))];
         lines.extend(lost);
@@ -47,14 +40,10 @@ impl State {
         for version in application.versions.values().rev() {
             // Shown until a newer version is current.
             if let Some(reason) = self.describe_retreat(application, version)
-                && application
-                    .current
-                    .is_none_or(|current| version.number > current)
+                && application.current.is_none_or(|current| version.number > current)
             {
                 let number = version.number;
-                lines.push(format!(
-                    "release {number} was rolled back automatically: {reason}"
-                ));
+                lines.push(format!("release {number} was rolled back automatically: {reason}"));
             }
             if version.goal != VersionGoal::Absent || !version.instances.is_empty() {
                 lines.extend(self.version_lines(application, version, reports));
@@ -76,27 +65,15 @@ impl State {
         let Some(version) = application.current_version() else {
             return "no release is current, so its hostnames do not work".to_owned();
         };
-        let wanted: u64 = version
-            .quantities
-            .values()
-            .map(|count| u64::from(*count))
-            .sum();
+        let wanted: u64 = version.quantities.values().map(|count| u64::from(*count)).sum();
         let running = self
             .instances_of(version)
             .filter(|instance| instance.assigned && instance.seen.state == InstanceState::Running)
             .count();
-        format!(
-            "release {} is current, and {running} of {wanted} instances are running",
-            version.number
-        )
+        format!("release {} is current, and {running} of {wanted} instances are running", version.number)
     }
 
-    fn version_lines(
-        &self,
-        application: &Application,
-        version: &Version,
-        reports: &NodeReports,
-    ) -> Vec<String> {
+    fn version_lines(&self, application: &Application, version: &Version, reports: &NodeReports) -> Vec<String> {
         let number = version.number;
         let role = if application.current == Some(number) {
             "is current".to_owned()
@@ -120,20 +97,13 @@ impl State {
     }
 
     /// Explains why the instances of a type do not run although their version does.
-    fn describe_idle(
-        &self,
-        application: &Application,
-        version: &Version,
-        spec: &InstanceTypeSpec,
-    ) -> Option<String> {
+    fn describe_idle(&self, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> Option<String> {
         if version.goal != VersionGoal::Running {
             return None;
         }
         let name = &spec.name;
         if spec.exclusive && application.exclusive_owner != Some(version.number) {
-            return Some(format!(
-                "`{name}` is exclusive: it runs only while its release is current"
-            ));
+            return Some(format!("`{name}` is exclusive: it runs only while its release is current"));
         }
         self.is_idle_worker(application, version, spec).then(|| {
             format!("`{name}` is standalone: it does not run while its release is only kept warm or has a weight")
@@ -184,10 +154,7 @@ impl State {
             lines.push(match version.quantity(&spec.name) {
                 0 => format!("`{}` should have no instances", spec.name),
                 1 => format!("the instance of `{}` is in the desired state", spec.name),
-                count => format!(
-                    "all {count} instances of `{}` are in the desired state",
-                    spec.name
-                ),
+                count => format!("all {count} instances of `{}` are in the desired state", spec.name),
             });
         }
         if application.current == Some(version.number) {
@@ -230,10 +197,9 @@ fn is_at_rest(instance: &Instance, wanted: DesiredInstance) -> bool {
                 && !instance.seen.is_overloaded
                 && !instance.is_moving
         }
-        DesiredInstance::Registered => matches!(
-            instance.seen.state,
-            InstanceState::Registered | InstanceState::Stopped
-        ),
+        DesiredInstance::Registered => {
+            matches!(instance.seen.state, InstanceState::Registered | InstanceState::Stopped)
+        }
         DesiredInstance::Gone => false,
     }
 }

@@ -27,9 +27,7 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
     // Parameters exist since the first protocol version.
     let has_directory = services.iter().any(ServiceSpec::is_directory);
     let has_variables = services.iter().any(|service| !service.env.is_empty());
-    let has_offer = services
-        .iter()
-        .any(|service| serverless().all(|free| free != service.plugin.as_str()));
+    let has_offer = services.iter().any(|service| serverless().all(|free| free != service.plugin.as_str()));
     let version_needs = [
         (home.is_some(), Feature::Home),
         (has_directory, Feature::Directories),
@@ -42,19 +40,15 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
     let keep_needs = Feature::newest(keep.iter().map(|path| Some(path.feature())));
     let log_needs = logs.map(|_| Feature::LogLimits);
     let is_clean = prepare.as_ref().is_some_and(|prepare| prepare.is_clean);
-    let build_needs = (is_clean || spec.fetched_languages().next().is_some())
-        .then_some(Feature::FetchedLanguages);
-    let release_needs = release
-        .as_ref()
-        .and_then(|release| release.instance_type.as_ref())
-        .map(|_| Feature::ReleaseCommandType);
-    let service_needs = services.iter().map(|service| {
-        (!service.extensions.is_empty() || service.standby).then_some(Feature::ServiceOptions)
-    });
+    let build_needs = (is_clean || spec.fetched_languages().next().is_some()).then_some(Feature::FetchedLanguages);
+    let release_needs =
+        release.as_ref().and_then(|release| release.instance_type.as_ref()).map(|_| Feature::ReleaseCommandType);
+    let service_needs = services
+        .iter()
+        .map(|service| (!service.extensions.is_empty() || service.standby).then_some(Feature::ServiceOptions));
     let is_copied = |service: &ServiceSpec| {
         let server = server(service.plugin.as_str());
-        service.standby
-            && (service.is_directory() || server.is_some_and(|one| one.shared != POSTGRES))
+        service.standby && (service.is_directory() || server.is_some_and(|one| one.shared != POSTGRES))
     };
     Feature::newest(
         type_needs.chain(service_needs).chain(version_needs).chain([
@@ -63,10 +57,7 @@ pub(super) fn version_feature(spec: &VersionSpec) -> Option<Feature> {
             skips_comparison.then_some(Feature::OptionalComparison),
             (*standby || services.iter().any(is_copied)).then_some(Feature::FileStandby),
             (*backs_up || recipe.is_some()).then_some(Feature::Recipes),
-            recipe
-                .as_ref()
-                .and_then(|recipe| recipe.supported_until)
-                .map(|_| Feature::RecipeSupport),
+            recipe.as_ref().and_then(|recipe| recipe.supported_until).map(|_| Feature::RecipeSupport),
             build_needs,
             (!spec.tools().is_empty() || services.iter().any(|service| service.version.is_some()))
                 .then_some(Feature::Toolchains),
@@ -105,22 +96,10 @@ fn type_feature(spec: &InstanceTypeSpec) -> Option<Feature> {
     } = spec;
     let has_command = crons.iter().any(|cron| cron.command.is_some());
     let features = [
-        (
-            runtime.image().is_some() || !sandbox.is_usual(),
-            Feature::Images,
-        ),
-        (
-            scale.is_some() || sleep.is_some() || directory.is_some() || static_files.is_some(),
-            Feature::OnDemand,
-        ),
-        (
-            sandbox.has_own_network || !sandbox.allow_from.is_empty(),
-            Feature::OwnNetworks,
-        ),
-        (
-            runtime.image().is_some_and(|one| !one.container.is_usual()),
-            Feature::ContainerOptions,
-        ),
+        (runtime.image().is_some() || !sandbox.is_usual(), Feature::Images),
+        (scale.is_some() || sleep.is_some() || directory.is_some() || static_files.is_some(), Feature::OnDemand),
+        (sandbox.has_own_network || !sandbox.allow_from.is_empty(), Feature::OwnNetworks),
+        (runtime.image().is_some_and(|one| !one.container.is_usual()), Feature::ContainerOptions),
         (overlap.is_some(), Feature::Overlap),
         (!is_default(rules), Feature::Rules),
         (*leased, Feature::Leases),

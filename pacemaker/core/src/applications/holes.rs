@@ -8,18 +8,13 @@ impl State {
     pub(crate) fn describe_hole(&self, application: &Application) -> Option<String> {
         let recipe = application.current_version()?.spec.recipe.as_ref()?;
         let (hole, typed) = (recipe.hole()?, self.typed(application.id));
-        let text = format!(
-            "In `{}`, {hole}. Run `pm install {} --update --name {typed}`.",
-            application.name, recipe.name
-        );
+        let text =
+            format!("In `{}`, {hole}. Run `pm install {} --update --name {typed}`.", application.name, recipe.name);
         application.stopped.is_none().then_some(text)
     }
 
     /// One sentence for each application with a hole.
     pub fn problems_of_recipes(&self) -> Vec<String> {
-        self.applications
-            .values()
-            .filter_map(|application| self.describe_hole(application))
-            .collect()
+        self.applications.values().filter_map(|application| self.describe_hole(application)).collect()
     }
 }

@@ -58,10 +58,7 @@ impl LogCommand for KeepPaths {
             self.node.map(|_| Feature::KeptPathNode),
             (!self.instead_of.is_empty()).then_some(Feature::ReplacedPaths),
         ];
-        Feature::newest(
-            own.into_iter()
-                .chain(self.paths.iter().map(|path| Some(path.feature()))),
-        )
+        Feature::newest(own.into_iter().chain(self.paths.iter().map(|path| Some(path.feature()))))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -132,9 +129,8 @@ impl KeepPaths {
     ) -> Result<Outcome, Rejection> {
         let is_hidden = |kept: &&KeptPath| self.paths.iter().any(|path| path.hides(kept));
         if let Some(file) = version.spec.keep.iter().find(is_hidden) {
-            let reason = format!(
-                "a volume there would hide the kept file `{file}`: keep the directories next to it instead"
-            );
+            let reason =
+                format!("a volume there would hide the kept file `{file}`: keep the directories next to it instead");
             return Err(RejectionCode::Invalid.with(reason));
         }
         for path in &self.instead_of {
@@ -144,9 +140,7 @@ impl KeepPaths {
         result.map_err(|error| refusal(&error))?;
         application.check_names(&version.spec.services)?;
         change.state.check_data(&application, &version)?;
-        change
-            .state
-            .bind_to_written_files(&mut application, &mut version, self.node)?;
+        change.state.bind_to_written_files(&mut application, &mut version, self.node)?;
         let summary = format!("keeps {}", self.describe());
         let outcome = change.begin_renewal(self.application, version, summary)?;
         change.bind(self.application, application.data_node);
@@ -191,31 +185,17 @@ impl Application {
     pub(crate) fn assigned_keep(&self, version: &Version) -> Option<AssignedKeep> {
         let all = &version.spec.keep;
         // Hearts get the paths of images as volumes.
-        let paths: Vec<KeptPath> = all
-            .iter()
-            .filter(|one| !one.is_in_image())
-            .cloned()
-            .collect();
-        let store = if paths.is_empty() {
-            VOLUMES
-        } else {
-            keep::SERVICE
-        };
-        let service = version
-            .directories()
-            .find(|one| one.name.as_str() == store)?;
+        let paths: Vec<KeptPath> = all.iter().filter(|one| !one.is_in_image()).cloned().collect();
+        let store = if paths.is_empty() { VOLUMES } else { keep::SERVICE };
+        let service = version.directories().find(|one| one.name.as_str() == store)?;
         let carried = self.carry_over.paths.iter().filter(|one| one.is_in(all));
-        let (volumes, carried): (Vec<_>, Vec<_>) =
-            carried.cloned().partition(KeptPath::is_in_image);
+        let (volumes, carried): (Vec<_>, Vec<_>) = carried.cloned().partition(KeptPath::is_in_image);
         let inheritance = self.inheritance(version);
         (!all.is_empty() || inheritance.is_some()).then(|| AssignedKeep {
             directory: self.directory(&service.name),
             paths,
             carried,
-            carried_volumes: volumes
-                .iter()
-                .map(|one| one.path().display().to_string())
-                .collect(),
+            carried_volumes: volumes.iter().map(|one| one.path().display().to_string()).collect(),
             writers: self.carry_over.writers.clone(),
             preferred: self.carry_over.preferred.map(|(_, instance)| instance),
             inheritance,
@@ -224,18 +204,13 @@ impl Application {
 
     /// The kept directories that the volumes of a version start with, while an update leads to it.
     fn inheritance(&self, version: &Version) -> Option<Inheritance> {
-        let update = self
-            .update
-            .filter(|update| update.version == version.number)?;
+        let update = self.update.filter(|update| update.version == version.number)?;
         let has_stopped = update.stage >= UpdateStage::Migrating;
         let current = has_stopped.then(|| self.current_version())??;
         let paths = version.spec.inherited_paths(&current.spec.keep);
         let mut directories = current.directories();
         let service = directories.find(|service| service.name.as_str() == keep::SERVICE)?;
-        (!paths.is_empty()).then(|| Inheritance {
-            directory: self.directory(&service.name),
-            paths,
-        })
+        (!paths.is_empty()).then(|| Inheritance { directory: self.directory(&service.name), paths })
     }
 
     /// True while a version has instances that were started before it kept a path.
@@ -259,11 +234,7 @@ impl Application {
 
 impl State {
     /// The application that a deployment is for, if it exists.
-    pub fn deployed_to(
-        &self,
-        workspace: &WorkspaceStub,
-        name: &ApplicationName,
-    ) -> Option<&Application> {
+    pub fn deployed_to(&self, workspace: &WorkspaceStub, name: &ApplicationName) -> Option<&Application> {
         self.application_by_name(self.workspace_by_stub(workspace)?.id, name)
     }
 
@@ -280,43 +251,25 @@ impl State {
         for instance in self.instances_of(version) {
             if let Some(usage) = reports.usage_of(instance.id, instance.node) {
                 found.extend(usage.new_databases.iter().cloned());
-                let misplaced = usage
-                    .misplaced
-                    .iter()
-                    .filter(|(kept, _)| guessed.contains(kept.trim_end_matches('/')));
+                let misplaced = usage.misplaced.iter().filter(|(kept, _)| guessed.contains(kept.trim_end_matches('/')));
                 for (kept, actual) in misplaced {
                     found.insert(actual.clone());
                     // A directory may be empty only because nothing has been uploaded yet.
-                    let unused = version
-                        .spec
-                        .parse_kept_path(kept)
-                        .ok()
-                        .filter(KeptPath::is_database);
+                    let unused = version.spec.parse_kept_path(kept).ok().filter(KeptPath::is_database);
                     instead_of.extend(unused.filter(|path| !instead_of.contains(path)));
                 }
             }
             node = node.or_else(|| (!found.is_empty()).then_some(instance.node));
         }
         let paths = version.spec.unkept_among(&found);
-        (!paths.is_empty()).then_some(KeepPaths {
-            application: id,
-            paths,
-            remove: false,
-            node,
-            from: None,
-            instead_of,
-        })
+        (!paths.is_empty()).then_some(KeepPaths { application: id, paths, remove: false, node, from: None, instead_of })
     }
 
     /// True if every node of an application's current instances has reported to this leader, or is silent.
     pub fn has_reports_of(&self, id: ApplicationId, reports: &NodeReports) -> bool {
         let version = self.current_version_of(id);
-        let mut instances = version
-            .into_iter()
-            .flat_map(|version| self.instances_of(version));
-        instances.all(|instance| {
-            reports.hearts.contains_key(&instance.node) || is_silent(self, instance)
-        })
+        let mut instances = version.into_iter().flat_map(|version| self.instances_of(version));
+        instances.all(|instance| reports.hearts.contains_key(&instance.node) || is_silent(self, instance))
     }
 
     /// The cost of the newest release's kept paths, with the command that changes it.
@@ -326,9 +279,7 @@ impl State {
         let offer = if !self.supports(Feature::Overlap) || spec.overlaps_on_uploads() {
             String::new()
         } else if spec.starts_at_handover() {
-            format!(
-                "; if the files contain no database, `pm set {typed} exclusive=false` avoids the wait"
-            )
+            format!("; if the files contain no database, `pm set {typed} exclusive=false` avoids the wait")
         } else {
             format!("; `pm set {typed} exclusive=off` stops the old release first")
         };
@@ -345,10 +296,7 @@ impl State {
         let current = application.current_version();
         let current = current.filter(|one| !one.keeps_all(&version.spec.keep));
         let writers = current.into_iter().flat_map(|one| self.instances_of(one));
-        let nodes: Vec<NodeId> = writers
-            .filter(|one| one.assigned)
-            .map(|one| one.node)
-            .collect();
+        let nodes: Vec<NodeId> = writers.filter(|one| one.assigned).map(|one| one.node).collect();
         let Some(other) = nodes.first().filter(|_| !nodes.contains(&node)) else {
             return Ok(());
         };
@@ -433,11 +381,7 @@ impl Transition<'_> {
         }
         // An earlier carry-over may not have happened yet. Hearts know which paths they have copied.
         let earlier = std::mem::take(&mut application.carry_over);
-        if earlier
-            .writers
-            .iter()
-            .any(|id| carry_over.writers.contains(id))
-        {
+        if earlier.writers.iter().any(|id| carry_over.writers.contains(id)) {
             carry_over.paths.extend(earlier.paths);
         }
         application.carry_over = carry_over;

@@ -19,40 +19,23 @@ impl State {
     /// The number to sign a new session with. None unless the application asks for a login at this hostname, and the
     /// holder may see the application, or the one that it is a preview of.
     pub fn login_at(&self, id: ApplicationId, hostname: &str, holder: &Holder) -> Option<u64> {
-        let original = self
-            .preview_source(self.applications.get(&id)?)
-            .map(|one| one.id);
+        let original = self.preview_source(self.applications.get(&id)?).map(|one| one.id);
         let may_see = |id| self.allows(&holder.rights, UserRole::Viewer, Scope::Application(id));
         let needs_login = |route: &Route| {
-            route
-                .rules
-                .restrictions
-                .guards
-                .iter()
-                .any(|one| one.application == id && one.login.is_some())
+            route.rules.restrictions.guards.iter().any(|one| one.application == id && one.login.is_some())
         };
-        let may_enter = (may_see(id) || original.is_some_and(may_see))
-            && self.routes().lookup(hostname)?.any(&needs_login);
+        let may_enter =
+            (may_see(id) || original.is_some_and(may_see)) && self.routes().lookup(hostname)?.any(&needs_login);
         may_enter.then_some(self.people.revocations)
     }
 
     /// Gives a new preview, or an application that is published from an `original`, the access rules of its source.
-    pub(super) fn inherit_access(
-        &self,
-        application: &mut Application,
-        original: Option<ApplicationId>,
-    ) {
-        if application.current.is_some()
-            || application.followed.is_some()
-            || application.rules.access.is_private()
-        {
+    pub(super) fn inherit_access(&self, application: &mut Application, original: Option<ApplicationId>) {
+        if application.current.is_some() || application.followed.is_some() || application.rules.access.is_private() {
             return;
         }
         let previewed = self.preview_source(application);
-        if let Some(original) = original
-            .and_then(|id| self.applications.get(&id))
-            .or(previewed)
-        {
+        if let Some(original) = original.and_then(|id| self.applications.get(&id)).or(previewed) {
             application.rules.access = original.rules.access.clone();
         }
         let repository = previewed.and_then(|one| one.repository.as_ref());
@@ -61,11 +44,7 @@ impl State {
 
     /// The application that this one is a preview of.
     pub fn preview_source(&self, application: &Application) -> Option<&Application> {
-        let tag = self
-            .workspaces
-            .get(&application.workspace)?
-            .tags
-            .get(PREVIEW_OF)?;
+        let tag = self.workspaces.get(&application.workspace)?.tags.get(PREVIEW_OF)?;
         self.applications.get(&ApplicationId(tag.as_u64()?))
     }
 }
@@ -84,11 +63,7 @@ impl Transition<'_> {
             Grantee::Person(_) | Grantee::Group(_) => revoked.clear(),
         }
         revoked.drain(..revoked.len().saturating_sub(REVOKED_USERS_MAX));
-        let ruled = self
-            .state
-            .table
-            .iter()
-            .filter(|(_, routes)| routes.values().any(Route::has_rules));
+        let ruled = self.state.table.iter().filter(|(_, routes)| routes.values().any(Route::has_rules));
         for id in ruled.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.application(id);
         }

@@ -39,14 +39,10 @@ impl LogCommand for StartEmpty {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            application,
-            service,
-        } = self;
+        let Self { application, service } = self;
         let known = change.state.find_application(*application)?;
         if change.state.is_restoring(known, service) {
-            let reason =
-                format!("a backup of `{service}` is being restored: wait until it has finished");
+            let reason = format!("a backup of `{service}` is being restored: wait until it has finished");
             return Err(RejectionCode::Busy.with(reason));
         }
         if change.state.loss_of(known, service).is_none() {
@@ -73,11 +69,7 @@ impl Application {
 
     /// Directories have no password, so their rotation counts names instead.
     fn rename_directory(&mut self, name: &ServiceName, number: u32) {
-        let rotation = Rotation {
-            number,
-            since: VersionNumber(0),
-            retired: number,
-        };
+        let rotation = Rotation { number, since: VersionNumber(0), retired: number };
         self.rotations.insert(name.clone(), rotation);
     }
 }
@@ -85,11 +77,8 @@ impl Application {
 impl State {
     /// The services whose data was lost with a removed node and is still missing.
     pub fn lost_with(&self, node: NodeId) -> Vec<StoredData> {
-        let lost = self
-            .lost_directories()
-            .filter(|(_, _, lost_with)| *lost_with == node);
-        lost.filter_map(|(owner, name, _)| self.stored_data(owner, name))
-            .collect()
+        let lost = self.lost_directories().filter(|(_, _, lost_with)| *lost_with == node);
+        lost.filter_map(|(owner, name, _)| self.stored_data(owner, name)).collect()
     }
 
     /// One sentence for each service with missing data: why, and what to do.
@@ -97,23 +86,13 @@ impl State {
         let describe = |(owner, name, node): (&Application, &ServiceName, NodeId)| {
             let data = self.stored_data(owner, name)?;
             let reason = self.describe_loss(&data, node);
-            Some(format!(
-                "The data of {} is missing: {reason}.",
-                describe_data(&data)
-            ))
+            Some(format!("The data of {} is missing: {reason}.", describe_data(&data)))
         };
-        self.lost_directories()
-            .filter_map(describe)
-            .chain(self.problems_of_drops())
-            .collect()
+        self.lost_directories().filter_map(describe).chain(self.problems_of_drops()).collect()
     }
 
     /// Why the data of a service is missing, and what to do. None if it is available.
-    pub(crate) fn loss_of(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Option<String> {
+    pub(crate) fn loss_of(&self, application: &Application, service: &ServiceName) -> Option<String> {
         let (owner, directory, node) = self.lost_directory(application, service)?;
         let data = self.stored_data(owner, directory)?;
         Some(self.describe_loss(&data, node))
@@ -126,22 +105,14 @@ impl State {
     }
 
     /// Why the server of a service must not be used: its data is missing, and no backup is being restored.
-    pub(crate) fn unusable_reason(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<String> {
+    pub(crate) fn unusable_reason(&self, application: ApplicationId, service: &ServiceName) -> Option<String> {
         let application = self.applications.get(&application)?;
         let reason = self.loss_of(application, service)?;
         (!self.is_restoring(application, service)).then_some(reason)
     }
 
     /// Refuses a request that needs the data of a service if it is lost.
-    pub(crate) fn check_not_lost(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn check_not_lost(&self, application: &Application, service: &ServiceName) -> Result<(), Rejection> {
         self.loss_of(application, service).map_or(Ok(()), |reason| {
             let reason = format!("the data of `{service}` is missing: {reason}");
             Err(RejectionCode::DataLost.with(reason))
@@ -149,31 +120,19 @@ impl State {
     }
 
     /// Does the same for all services of a version.
-    pub(crate) fn check_data(
-        &self,
-        application: &Application,
-        version: &Version,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn check_data(&self, application: &Application, version: &Version) -> Result<(), Rejection> {
         let mut services = version.spec.services.iter();
         services.try_for_each(|one| self.check_not_lost(application, &one.name))
     }
 
     /// True if the data of a service is lost, even if it is being restored.
     pub fn is_lost(&self, application: ApplicationId, service: &ServiceName) -> bool {
-        self.applications
-            .get(&application)
-            .is_some_and(|one| self.lost_directory(one, service).is_some())
+        self.applications.get(&application).is_some_and(|one| self.lost_directory(one, service).is_some())
     }
 
     /// Refuses to replace lost data if no node could take it, or if a standby has it, which would follow the older data.
-    pub(crate) fn check_new_node(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Result<(), Rejection> {
-        let lost = self
-            .lost_directory(application, service)
-            .map(|(owner, ..)| owner);
+    pub(crate) fn check_new_node(&self, application: &Application, service: &ServiceName) -> Result<(), Rejection> {
+        let lost = self.lost_directory(application, service).map(|(owner, ..)| owner);
         if let Some(advice) = lost.and_then(|owner| self.describe_last_copy(owner)) {
             let typed = self.typed(application.id);
             return Err(RejectionCode::Invalid.with(format!(
@@ -181,28 +140,23 @@ impl State {
             )));
         }
         let unplaced = lost.filter(|owner| {
-            owner.data_node.is_some_and(|node| !self.is_node(node))
-                && self.new_node_for(owner).is_none()
+            owner.data_node.is_some_and(|node| !self.is_node(node)) && self.new_node_for(owner).is_none()
         });
         unplaced.map_or(Ok(()), |Application { name, .. }| {
-            let reason =
-                format!("no node can run `{name}`: `pm why {name}` says what each one lacks");
+            let reason = format!("no node can run `{name}`: `pm why {name}` says what each one lacks");
             Err(RejectionCode::NotOffered.with(reason))
         })
     }
 
     /// Refuses to readmit a removed node while a backup replaces its data.
     pub(crate) fn check_not_restoring(&self, node: NodeId) -> Result<(), Rejection> {
-        let lost = self
-            .lost_directories()
-            .filter(|(_, _, lost_with)| *lost_with == node);
+        let lost = self.lost_directories().filter(|(_, _, lost_with)| *lost_with == node);
         let mut services = lost.filter_map(|(owner, name, _)| self.owning_service(owner, name));
         let restoring = services.find(|(application, name)| self.is_restoring(application, name));
         restoring.map_or(Ok(()), |(application, service)| {
             let application = &application.name;
-            let reason = format!(
-                "a backup of `{service}` of `{application}` is being restored: wait until it has finished"
-            );
+            let reason =
+                format!("a backup of `{service}` of `{application}` is being restored: wait until it has finished");
             Err(RejectionCode::Busy.with(reason))
         })
     }
@@ -236,25 +190,15 @@ impl State {
     }
 
     fn describe_loss(&self, data: &StoredData, node: NodeId) -> String {
-        let owner = self
-            .owner_of_data(data)
-            .filter(|owner| self.is_restoring(owner, &data.service));
+        let owner = self.owner_of_data(data).filter(|owner| self.is_restoring(owner, &data.service));
         if let Some(job) = owner.and_then(|owner| self.job_of_service(owner.id, &data.service)) {
             return format!("it is being restored; `pm job follow {job}` shows the progress");
         }
-        let files = self
-            .owner_of_data(data)
-            .and_then(|one| self.owner_of_files(one, &data.service).ok());
+        let files = self.owner_of_data(data).and_then(|one| self.owner_of_files(one, &data.service).ok());
         if let Some(advice) = files.and_then(|(owner, _)| self.describe_last_copy(owner)) {
             return format!("it was on node {node}, which was removed; {advice}");
         }
-        let StoredData {
-            workspace,
-            application,
-            service,
-            fallback,
-            ..
-        } = data;
+        let StoredData { workspace, application, service, fallback, .. } = data;
         let restore = format!("pm service restore {application} {service}");
         let workspace = workspace_flag(workspace);
         let backup = fallback.as_ref().map_or_else(
@@ -262,9 +206,7 @@ impl State {
             |copy| format!("`{restore}{workspace}` restores {}", copy.dated_name()),
         );
         let removed = self.removed_nodes.get(&node);
-        let name = removed.map_or_else(String::new, |record| {
-            format!(" ({})", record.node.description.name)
-        });
+        let name = removed.map_or_else(String::new, |record| format!(" ({})", record.node.description.name));
         let readmit = removed.map_or_else(String::new, |_| {
             format!("; if the machine runs again, `pm node readmit {node}` brings the data back")
         });
@@ -345,9 +287,7 @@ impl Transition<'_> {
             && id != application
             && known.is_some_and(|known| {
                 !self.state.is_restoring(known, service)
-                    || known
-                        .current_version()
-                        .is_some_and(|version| version.spec.release.is_some())
+                    || known.current_version().is_some_and(|version| version.spec.release.is_some())
             });
         if let Some(owner) = self.application(id) {
             owner.lost.remove(&name);

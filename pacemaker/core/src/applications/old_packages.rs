@@ -39,15 +39,8 @@ impl LogCommand for DropVersions {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
-        let mut versions = self
-            .versions
-            .iter()
-            .filter_map(|number| application.versions.get(number));
-        let verb = if versions.all(|one| is_removable(application, one)) {
-            "dropped"
-        } else {
-            "deregistered"
-        };
+        let mut versions = self.versions.iter().filter_map(|number| application.versions.get(number));
+        let verb = if versions.all(|one| is_removable(application, one)) { "dropped" } else { "deregistered" };
         let numbers: Vec<String> = self.versions.iter().map(ToString::to_string).collect();
         let text = format!("{verb} release {} to free disk space", numbers.join(", "));
         Some(AuditMessage::application(self.application, text))
@@ -55,10 +48,7 @@ impl LogCommand for DropVersions {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        let versions = self
-            .versions
-            .iter()
-            .filter_map(|number| application.versions.get(number));
+        let versions = self.versions.iter().filter_map(|number| application.versions.get(number));
         let dropped: Vec<(VersionNumber, bool)> = versions
             .filter(|version| is_dispensable(application, version))
             .map(|version| (version.number, is_removable(application, version)))
@@ -95,10 +85,7 @@ impl LogCommand for ForgetDeleted {
     const NEEDS: Option<Feature> = Some(Feature::DeletedApplications);
 
     fn audit(&self, _: &State) -> Option<AuditMessage> {
-        let text = format!(
-            "forgot the deleted application `{}` to free disk space",
-            self.name
-        );
+        let text = format!("forgot the deleted application `{}` to free disk space", self.name);
         Some(AuditMessage::new(Scope::Workspace(self.workspace), text))
     }
 
@@ -126,11 +113,7 @@ fn is_dispensable(application: &Application, version: &Version) -> bool {
 impl State {
     /// The versions whose packages free about `bytes`, the oldest first, and deleted applications if that is not
     /// enough. Packages that are about to be deleted anyway count as freed.
-    pub fn packages_to_drop(
-        &self,
-        bytes: u64,
-        now: Timestamp,
-    ) -> (Vec<DropVersions>, Vec<ForgetDeleted>) {
+    pub fn packages_to_drop(&self, bytes: u64, now: Timestamp) -> (Vec<DropVersions>, Vec<ForgetDeleted>) {
         if bytes == 0 || !self.supports(Feature::PackageCleanup) {
             return (Vec::new(), Vec::new());
         }
@@ -148,23 +131,13 @@ impl State {
         let old = old.map(|(_, _, versions)| versions).collect();
 
         let versions = self.all_versions();
-        let shared: BTreeSet<_> = versions
-            .flat_map(Version::packages)
-            .map(|one| &one.digest)
-            .collect();
+        let shared: BTreeSet<_> = versions.flat_map(Version::packages).map(|one| &one.digest).collect();
         let deleted = self.deleted.iter().filter(|deleted| {
-            let size = total_size(
-                deleted
-                    .packages()
-                    .filter(|one| !shared.contains(&one.digest)),
-            );
+            let size = total_size(deleted.packages().filter(|one| !shared.contains(&one.digest)));
             size >= WORTHWHILE_BYTES && is_needed(size)
         });
-        let deleted = deleted.map(|one| ForgetDeleted {
-            workspace: one.workspace,
-            name: one.name.clone(),
-            expires: one.expires,
-        });
+        let deleted =
+            deleted.map(|one| ForgetDeleted { workspace: one.workspace, name: one.name.clone(), expires: one.expires });
         (old, deleted.collect())
     }
 }
@@ -179,27 +152,19 @@ fn total_size<'a>(packages: impl Iterator<Item = &'a PackageReference>) -> u64 {
 fn old_packages(application: &Application) -> Vec<(Timestamp, u64, DropVersions)> {
     let mut by_source: BTreeMap<&Digest, Vec<&Version>> = BTreeMap::new();
     for version in application.versions.values() {
-        by_source
-            .entry(&version.source.digest)
-            .or_default()
-            .push(version);
+        by_source.entry(&version.source.digest).or_default().push(version);
     }
     let mut groups: Vec<Vec<&Version>> = by_source.into_values().collect();
     groups.sort_by_key(|versions| versions.last().map(|version| version.number));
     // The newest packages are kept, and the newest of those that have worked, because only they are a way back.
     let has_worked = |one: &&Version| !one.is_untried && one.retreat.is_none();
     let mut working = 0_usize;
-    let old = groups
-        .into_iter()
-        .rev()
-        .enumerate()
-        .filter_map(|(age, versions)| {
-            let is_fallback = working < PACKAGES_KEPT && versions.iter().any(has_worked);
-            working = working.saturating_add(usize::from(is_fallback));
-            let is_old = age >= PACKAGES_KEPT && !is_fallback;
-            (is_old && versions.iter().all(|one| is_dispensable(application, one)))
-                .then_some(versions)
-        });
+    let old = groups.into_iter().rev().enumerate().filter_map(|(age, versions)| {
+        let is_fallback = working < PACKAGES_KEPT && versions.iter().any(has_worked);
+        working = working.saturating_add(usize::from(is_fallback));
+        let is_old = age >= PACKAGES_KEPT && !is_fallback;
+        (is_old && versions.iter().all(|one| is_dispensable(application, one))).then_some(versions)
+    });
     old.filter_map(|versions| {
         let size = total_size(versions.iter().flat_map(|version| version.own_packages()));
         let dropped = DropVersions {

@@ -36,8 +36,7 @@ impl State {
         let owners = self.applications.values();
         let owners = owners.filter(|one| one.data_node == Some(node) && one.may_have_written());
         let owners = owners.filter(|one| {
-            one.wanted_standby()
-                .is_none_or(|record| record.successor().is_none_or(|node| self.is_silent(node)))
+            one.wanted_standby().is_none_or(|record| record.successor().is_none_or(|node| self.is_silent(node)))
         });
         let directories = owners.flat_map(|owner| {
             let names = owner.directory_names();
@@ -57,10 +56,10 @@ impl State {
             return Ok(());
         }
         let listed = data.iter().take(NAMED_MAX).map(|one| {
-            let backup = one.backup.as_ref().map_or_else(
-                || "no backup".to_owned(),
-                |backup| format!("last backup {}", backup.at),
-            );
+            let backup = one
+                .backup
+                .as_ref()
+                .map_or_else(|| "no backup".to_owned(), |backup| format!("last backup {}", backup.at));
             format!("{} ({backup})", describe_data(one))
         });
         let mut listed: Vec<String> = listed.collect();
@@ -89,12 +88,8 @@ impl State {
 
     /// The same for one service. It names a suitable node, if another one is better than its own.
     pub(crate) fn command_to_move(&self, data: &StoredData) -> Option<String> {
-        let (owner, _) = self
-            .owner_of_files(self.owner_of_data(data)?, &data.service)
-            .ok()?;
-        let target = self
-            .new_node_for(owner)
-            .filter(|node| Some(*node) != owner.data_node);
+        let (owner, _) = self.owner_of_files(self.owner_of_data(data)?, &data.service).ok()?;
+        let target = self.new_node_for(owner).filter(|node| Some(*node) != owner.data_node);
         let target = target.map_or_else(|| "NODE".to_owned(), |node| node.to_string());
         Some(format!(
             "`pm service move {} {} --to {target}{}`",
@@ -106,25 +101,14 @@ impl State {
 
     /// The application that has the service.
     pub(crate) fn owner_of_data(&self, data: &StoredData) -> Option<&Application> {
-        self.application_by_name(
-            self.workspace_by_stub(&data.workspace)?.id,
-            &data.application,
-        )
+        self.application_by_name(self.workspace_by_stub(&data.workspace)?.id, &data.application)
     }
 
     /// Describes the content of a directory by the service that its users know.
-    pub(crate) fn stored_data(
-        &self,
-        owner: &Application,
-        directory: &ServiceName,
-    ) -> Option<StoredData> {
+    pub(crate) fn stored_data(&self, owner: &Application, directory: &ServiceName) -> Option<StoredData> {
         let (application, service) = self.owning_service(owner, directory)?;
         let backups = application.backups.get(service);
-        let node = owner
-            .lost
-            .get(directory)
-            .map(|lost| lost.node)
-            .or(owner.data_node);
+        let node = owner.lost.get(directory).map(|lost| lost.node).or(owner.data_node);
         let mut copies = self
             .copies_of(application, service)
             .into_iter()
@@ -135,14 +119,8 @@ impl State {
             application: application.name.clone(),
             service: service.clone(),
             // Data that a restore replaced is on the same machine.
-            backup: backups.and_then(|backups| {
-                Some(
-                    backups
-                        .by_preference()
-                        .find(|backup| backup.expires.is_none())?
-                        .view(),
-                )
-            }),
+            backup: backups
+                .and_then(|backups| Some(backups.by_preference().find(|backup| backup.expires.is_none())?.view())),
         })
     }
 

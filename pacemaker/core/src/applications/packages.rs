@@ -39,30 +39,22 @@ impl LogCommand for CommitPackage {
     /// Adds the package to the store, or renews its age. Its author may deploy it.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let PackageReference { digest, size } = &self.package;
-        let (now, has_uploaders) = (
-            change.now(),
-            change.state.supports(Feature::PackageUploaders),
-        );
+        let (now, has_uploaders) = (change.now(), change.state.supports(Feature::PackageUploaders));
         let packages = &mut change.state.packages;
         if let Some(known) = packages.get(digest).filter(|known| known.size != *size) {
-            return Err(RejectionCode::Invalid.with(format!(
-                "package {digest} has {} bytes, not {size}",
-                known.size
-            )));
+            return Err(RejectionCode::Invalid.with(format!("package {digest} has {} bytes, not {size}", known.size)));
         }
         if packages.len() >= PACKAGES_MAX && !packages.contains_key(digest) {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "the store has {PACKAGES_MAX} packages, which is the limit"
-            )));
+            return Err(
+                RejectionCode::LimitExceeded.with(format!("the store has {PACKAGES_MAX} packages, which is the limit"))
+            );
         }
-        let record = packages
-            .entry(digest.clone())
-            .or_insert_with(|| PackageRecord {
-                size: *size,
-                committed: now,
-                uploaders: Vec::new(),
-                was_used: false,
-            });
+        let record = packages.entry(digest.clone()).or_insert_with(|| PackageRecord {
+            size: *size,
+            committed: now,
+            uploaders: Vec::new(),
+            was_used: false,
+        });
         record.committed = now;
         record.was_used = false;
         if let Some(uploader) = change.by.clone().filter(|_| has_uploaders) {
@@ -104,9 +96,7 @@ impl LogCommand for ForgetPackages {
 
 /// The refusal for a package that does not exist, or that the user may not use.
 pub fn no_package(digest: &Digest) -> Rejection {
-    RejectionCode::PackageNotFound.with(format!(
-        "package {digest} is not in the store: upload it first"
-    ))
+    RejectionCode::PackageNotFound.with(format!("package {digest} is not in the store: upload it first"))
 }
 
 impl State {
@@ -126,10 +116,7 @@ impl State {
             })
         };
         record.is_some_and(|record| record.uploaders.contains(&holder.name))
-            || self
-                .applications
-                .values()
-                .any(|one| may_read(Scope::Application(one.id)) && has(one))
+            || self.applications.values().any(|one| may_read(Scope::Application(one.id)) && has(one))
     }
 
     /// True if the package was committed.
@@ -141,9 +128,7 @@ impl State {
     ///
     /// A package that was just uploaded and not deployed yet is not among them.
     pub fn referenced_packages(&self) -> BTreeSet<Digest> {
-        self.references()
-            .map(|package| package.digest.clone())
-            .collect()
+        self.references().map(|package| package.digest.clone()).collect()
     }
 
     /// True if a kept version or a backup needs this package.
@@ -171,8 +156,7 @@ impl State {
         self.packages
             .iter()
             .filter(|(digest, record)| {
-                (record.was_used || now.since(record.committed) > PACKAGE_GRACE)
-                    && !referenced.contains(*digest)
+                (record.was_used || now.since(record.committed) > PACKAGE_GRACE) && !referenced.contains(*digest)
             })
             .map(|(digest, _)| digest.clone())
             .collect()
@@ -180,9 +164,6 @@ impl State {
 
     pub(crate) fn package(&self, digest: &Digest) -> Option<PackageReference> {
         let record = self.packages.get(digest)?;
-        Some(PackageReference {
-            digest: digest.clone(),
-            size: record.size,
-        })
+        Some(PackageReference { digest: digest.clone(), size: record.size })
     }
 }

@@ -19,8 +19,7 @@ use common::repository::{FetchError, Fetched};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{
-    APPLICATIONS_MAX, FETCHES_KEPT, NAME_MAX_CHARACTERS, PREVIEWS_MAX,
-    REPOSITORY_TEXT_MAX_CHARACTERS,
+    APPLICATIONS_MAX, FETCHES_KEPT, NAME_MAX_CHARACTERS, PREVIEWS_MAX, REPOSITORY_TEXT_MAX_CHARACTERS,
 };
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
@@ -97,23 +96,13 @@ pub struct DueFetch {
 
 impl LogCommand for ConnectRepository {
     fn needs(&self) -> Option<Feature> {
-        let has_folder = self
-            .repository
-            .as_ref()
-            .is_some_and(|one| !one.folder.is_default());
-        let is_watched = self
-            .repository
-            .as_ref()
-            .is_some_and(|repository| repository.watch != Watch::default());
+        let has_folder = self.repository.as_ref().is_some_and(|one| !one.folder.is_default());
+        let is_watched = self.repository.as_ref().is_some_and(|repository| repository.watch != Watch::default());
         Some(if is_watched {
             Feature::RepositoryWatches
         } else if has_folder {
             Feature::RepositoryFolders
-        } else if self
-            .repository
-            .as_ref()
-            .is_some_and(|one| one.has_private_previews)
-        {
+        } else if self.repository.as_ref().is_some_and(|one| one.has_private_previews) {
             Feature::Rules
         } else {
             Feature::Repositories
@@ -122,10 +111,7 @@ impl LogCommand for ConnectRepository {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let text = match &self.repository {
-            Some(repository) => format!(
-                "connected the repository {}",
-                truncate(&repository.url, NAME_MAX_CHARACTERS)
-            ),
+            Some(repository) => format!("connected the repository {}", truncate(&repository.url, NAME_MAX_CHARACTERS)),
             None => "disconnected its repository".to_owned(),
         };
         AuditMessage::named(state, &self.workspace, &self.application, text)
@@ -134,8 +120,7 @@ impl LogCommand for ConnectRepository {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let state = &*change.state;
         let Some(workspace) = state.workspace_by_stub(&self.workspace) else {
-            return Err(RejectionCode::WorkspaceNotFound
-                .with(format!("there is no workspace `{}`", self.workspace)));
+            return Err(RejectionCode::WorkspaceNotFound.with(format!("there is no workspace `{}`", self.workspace)));
         };
         if let Some(repository) = &self.repository {
             let texts = [
@@ -161,20 +146,14 @@ impl LogCommand for ConnectRepository {
             // A look that is under way has the old settings.
             repository.watch.changed = change.index();
         }
-        match (
-            known.map(|known| (known.id, known.has_only_repository())),
-            repository,
-        ) {
+        match (known.map(|known| (known.id, known.has_only_repository())), repository) {
             (None, None) => {}
             (None, repository) => {
                 if state.applications.len() >= APPLICATIONS_MAX {
-                    let reason = format!(
-                        "the cluster has {APPLICATIONS_MAX} applications, which is the limit"
-                    );
+                    let reason = format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
                     return Err(RejectionCode::LimitExceeded.with(reason));
                 }
-                let mut application =
-                    Application::new(&state.counters, workspace, self.application.clone());
+                let mut application = Application::new(&state.counters, workspace, self.application.clone());
                 application.repository = repository;
                 change.add_application(application);
             }
@@ -228,11 +207,7 @@ impl LogCommand for WantFetch {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let requested = change.index();
         let always_looks = change.state.supports(Feature::HeldCommits);
-        let name = change
-            .state
-            .find_application(self.application)?
-            .name
-            .clone();
+        let name = change.state.find_application(self.application)?.name.clone();
         let application = change.application(self.application);
         let Some(repository) = application.and_then(|one| one.repository.as_mut()) else {
             return Err(no_repository(&name));
@@ -248,9 +223,8 @@ impl LogCommand for WantFetch {
         }
         let is_new = !repository.wanted.contains_key(&self.pull_request);
         if is_new && repository.wanted.len() >= PREVIEWS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "{PREVIEWS_MAX} pull requests of `{name}` are already waiting: try again later"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("{PREVIEWS_MAX} pull requests of `{name}` are already waiting: try again later")));
         }
         let wanted = PendingFetch {
             asked: requested,
@@ -281,9 +255,7 @@ impl LogCommand for RecordFetch {
         let deployed = known.and_then(|known| known.deployed_by(&self.fetched));
         let application = change.application(self.application);
         let Some(repository) = application.and_then(|one| one.repository.as_mut()) else {
-            return Err(stale(
-                "the application has been disconnected from its repository",
-            ));
+            return Err(stale("the application has been disconnected from its repository"));
         };
         let wanted = repository.wanted.get(&self.pull_request);
         let completed = wanted.filter(|wanted| wanted.asked == self.asked);
@@ -324,9 +296,7 @@ impl LogCommand for RecordFetch {
 }
 
 fn no_repository(name: &ApplicationName) -> Rejection {
-    RejectionCode::Invalid.with(format!(
-        "`{name}` has no repository: `pm repository connect {name} URL` adds one"
-    ))
+    RejectionCode::Invalid.with(format!("`{name}` has no repository: `pm repository connect {name} URL` adds one"))
 }
 
 impl Application {

@@ -48,17 +48,8 @@ impl LogCommand for Restart {
                 application.name
             )));
         };
-        let version = Version {
-            change: None,
-            retreat: None,
-            ..version.clone()
-        };
-        change.redeploy(
-            self.application,
-            &version,
-            JobKind::Promote,
-            &switching_steps(),
-        )
+        let version = Version { change: None, retreat: None, ..version.clone() };
+        change.redeploy(self.application, &version, JobKind::Promote, &switching_steps())
     }
 }
 
@@ -75,10 +66,7 @@ impl Transition<'_> {
         check_idle(application)?;
         application.check_scrubbed()?;
         check_version_limit(application)?;
-        check_offered(
-            self.state,
-            &self.state.with_workspace(application, &version.spec),
-        )?;
+        check_offered(self.state, &self.state.with_workspace(application, &version.spec))?;
         self.state.check_instances(wanted_instances(version))?;
         let crons = crons_of(&version.spec);
         self.state.check_crons(Some(application), crons)?;
@@ -103,9 +91,7 @@ impl Transition<'_> {
             by: self.by.clone(),
             goal: VersionGoal::Absent,
             instances: BTreeSet::new(),
-            workspace_secrets: self
-                .state
-                .secrets_from_workspace(&application, &version.spec),
+            workspace_secrets: self.state.secrets_from_workspace(&application, &version.spec),
             untouched: BTreeSet::new(),
             adopted: BTreeMap::new(),
             is_untried: self.state.supports(Feature::AutomaticRollbacks),

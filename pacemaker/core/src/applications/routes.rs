@@ -18,8 +18,7 @@ use std::net::SocketAddr;
 use common::api::definitions::Stopped;
 use common::application::InstanceTypeSpec;
 use common::id::{
-    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, VersionNumber,
-    WorkspaceStub,
+    ApplicationId, ApplicationName, Generation, InstanceId, InstanceTypeName, VersionNumber, WorkspaceStub,
 };
 use common::instance::InstanceState;
 use common::routing_table::{API_LABEL, Backend, Route, RoutingTable, Sleep, WeightedRoute};
@@ -35,17 +34,12 @@ impl State {
     /// The routing table of this state.
     pub fn routes(&self) -> RoutingTable {
         let routes = self.table.values().flatten();
-        let pages = self
-            .applications
-            .values()
-            .flat_map(|one| one.rules.pages.clone());
+        let pages = self.applications.values().flat_map(|one| one.rules.pages.clone());
         RoutingTable {
             cluster: self.cluster_id(),
             generation: self.routes_generation,
             has_rules: routes.clone().any(|(_, route)| route.has_rules()),
-            routes: routes
-                .map(|(pattern, route)| (pattern.clone(), self.with_links(route)))
-                .collect(),
+            routes: routes.map(|(pattern, route)| (pattern.clone(), self.with_links(route))).collect(),
             pages: pages.collect(),
             api: self.api_hostname(),
             former_apis: self.api_hostnames().skip(1).collect(),
@@ -67,10 +61,7 @@ impl State {
     /// the complete routes of each application with any change, but not applications that were removed since.
     ///
     /// Only the scheduler's benchmark calls this. The index behind it stays, because released snapshots contain it.
-    pub fn routes_since(
-        &self,
-        after: Generation,
-    ) -> impl Iterator<Item = (ApplicationId, &BTreeMap<String, Route>)> {
+    pub fn routes_since(&self, after: Generation) -> impl Iterator<Item = (ApplicationId, &BTreeMap<String, Route>)> {
         let next = Generation(after.0.saturating_add(1));
         self.changed_routes
             .range((next, ApplicationId(0))..)
@@ -89,9 +80,7 @@ impl State {
         for version in application.versions.values() {
             let is_shared = serving_versions(application).any(|one| one.number == version.number)
                 || canary.is_some_and(|canary| canary.version == version.number);
-            for instance_type in
-                routed_types(version).filter(|_| is_shared || !version.instances.is_empty())
-            {
+            for instance_type in routed_types(version).filter(|_| is_shared || !version.instances.is_empty()) {
                 let route = self.route_with_paths(application, version, instance_type);
                 if is_shared {
                     let named = self.shared_routes(application, version, instance_type, &route);
@@ -105,30 +94,16 @@ impl State {
             }
         }
         let mut merged = BTreeMap::new();
-        for (name, route) in serving_versions(application)
-            .filter_map(|one| shared.remove(&one.number))
-            .flatten()
-        {
-            merged
-                .entry(name)
-                .and_modify(|earlier| merge(earlier, &route))
-                .or_insert(route);
+        for (name, route) in serving_versions(application).filter_map(|one| shared.remove(&one.number)).flatten() {
+            merged.entry(name).and_modify(|earlier| merge(earlier, &route)).or_insert(route);
         }
         routes.extend(merged);
-        if let Some(Canary {
-            version, percent, ..
-        }) = canary
-        {
+        if let Some(Canary { version, percent, .. }) = canary {
             for (name, route) in shared.remove(&version).unwrap_or_default() {
-                if let Some(current) = routes
-                    .get_mut(&name)
-                    .filter(|_| !route.backends.is_empty() && route.rules.tcp.is_none())
+                if let Some(current) =
+                    routes.get_mut(&name).filter(|_| !route.backends.is_empty() && route.rules.tcp.is_none())
                 {
-                    current.weighted = Some(Box::new(WeightedRoute {
-                        version,
-                        percent,
-                        route,
-                    }));
+                    current.weighted = Some(Box::new(WeightedRoute { version, percent, route }));
                 }
             }
         }
@@ -143,14 +118,11 @@ impl State {
         instance_type: &InstanceTypeSpec,
         route: &Route,
     ) -> Vec<(String, Route)> {
-        let hostnames = self
-            .current_hostnames(application, version, instance_type)
-            .into_iter()
-            .map(|name| {
-                let mut route = route.clone();
-                route.rules.redirect_to = application.redirect_of(&name);
-                (name, route)
-            });
+        let hostnames = self.current_hostnames(application, version, instance_type).into_iter().map(|name| {
+            let mut route = route.clone();
+            route.rules.redirect_to = application.redirect_of(&name);
+            (name, route)
+        });
         let ports = instance_type.rules.tcp.iter().map(|service| {
             let mut route = self.route(application, version, instance_type);
             route.rules.tcp = Some(*service);
@@ -160,12 +132,7 @@ impl State {
     }
 
     /// The route to one type of one version, without paths.
-    fn route(
-        &self,
-        application: &Application,
-        version: &Version,
-        instance_type: &InstanceTypeSpec,
-    ) -> Route {
+    fn route(&self, application: &Application, version: &Version, instance_type: &InstanceTypeSpec) -> Route {
         let mut backends = self.backends(version, instance_type);
         if application.is_updating()
             || instance_type.exclusive
@@ -199,23 +166,13 @@ impl State {
     }
 
     /// The backends of one type of one version, sorted by instance.
-    pub(crate) fn backends(
-        &self,
-        version: &Version,
-        instance_type: &InstanceTypeSpec,
-    ) -> Vec<Backend> {
+    pub(crate) fn backends(&self, version: &Version, instance_type: &InstanceTypeSpec) -> Vec<Backend> {
         let instances = self.serving_instances(version, instance_type).into_iter();
-        instances
-            .filter_map(|instance| self.backend(instance, instance_type))
-            .collect()
+        instances.filter_map(|instance| self.backend(instance, instance_type)).collect()
     }
 
     /// The instances of a type that should get new connections.
-    pub(crate) fn serving_instances(
-        &self,
-        version: &Version,
-        instance_type: &InstanceTypeSpec,
-    ) -> Vec<&Instance> {
+    pub(crate) fn serving_instances(&self, version: &Version, instance_type: &InstanceTypeSpec) -> Vec<&Instance> {
         let exposed: Vec<&Instance> = self
             .instances_of(version)
             .filter(|instance| {
@@ -258,11 +215,7 @@ impl State {
             && self.sleep_of(instance.id).is_some()
     }
 
-    pub(crate) fn backend(
-        &self,
-        instance: &Instance,
-        instance_type: &InstanceTypeSpec,
-    ) -> Option<Backend> {
+    pub(crate) fn backend(&self, instance: &Instance, instance_type: &InstanceTypeSpec) -> Option<Backend> {
         let address = self.node_summary(instance.node)?.address;
         Some(Backend {
             instance: instance.id,
@@ -285,11 +238,7 @@ impl State {
     }
 
     /// `<type>.<application>.<workspace>.<cluster>`.
-    pub(crate) fn type_hostname(
-        &self,
-        application: &Application,
-        instance_type: &InstanceTypeName,
-    ) -> Option<String> {
+    pub(crate) fn type_hostname(&self, application: &Application, instance_type: &InstanceTypeName) -> Option<String> {
         self.type_hostnames(application, instance_type).next()
     }
 
@@ -302,12 +251,7 @@ impl State {
         let workspace = self.workspaces.get(&application.workspace);
         self.cluster_hostnames().filter_map(move |hostname| {
             let stub = &workspace?.stub;
-            Some(generated_hostname(
-                instance_type,
-                &application.name,
-                stub,
-                hostname,
-            ))
+            Some(generated_hostname(instance_type, &application.name, stub, hostname))
         })
     }
 
@@ -321,9 +265,8 @@ impl State {
     ) -> Vec<String> {
         let domains = application.domains.iter();
         // The manifest takes precedence for the same name.
-        let domains = domains.filter(|(name, of)| {
-            answers(version, of) == Some(&instance_type.name) && !in_manifest(version, name)
-        });
+        let domains = domains
+            .filter(|(name, of)| answers(version, of) == Some(&instance_type.name) && !in_manifest(version, name));
         let domain_names = domains.map(|(name, _)| name.to_string());
         self.type_hostnames(application, &instance_type.name)
             .chain(instance_type.hostnames.iter().map(ToString::to_string))
@@ -338,40 +281,25 @@ impl State {
                 self.version_hostname(application, version, instance_type)
                     .into_iter()
                     .chain(self.current_hostnames(application, version, instance_type))
-                    .chain(
-                        instance_type
-                            .rules
-                            .tcp
-                            .iter()
-                            .map(|one| tcp::route_name(one.port)),
-                    )
+                    .chain(instance_type.rules.tcp.iter().map(|one| tcp::route_name(one.port)))
             })
             .collect()
     }
 
     /// The hostnames at which a browser reaches a version, without wildcards and former names.
-    pub(crate) fn reachable_hostnames(
-        &self,
-        application: &Application,
-        version: &Version,
-    ) -> Vec<String> {
+    pub(crate) fn reachable_hostnames(&self, application: &Application, version: &Version) -> Vec<String> {
         let mut seen = BTreeSet::new();
         routed_types(version)
             .filter(|one| one.rules.forwarding.protocol != BackendProtocol::Tcp)
             .flat_map(|instance_type| {
                 if application.current == Some(version.number) {
                     let mut names = self.current_hostnames(application, version, instance_type);
-                    for old_name in self
-                        .type_hostnames(application, &instance_type.name)
-                        .skip(1)
-                    {
+                    for old_name in self.type_hostnames(application, &instance_type.name).skip(1) {
                         names.retain(|name| *name != old_name);
                     }
                     names
                 } else {
-                    self.version_hostname(application, version, instance_type)
-                        .into_iter()
-                        .collect()
+                    self.version_hostname(application, version, instance_type).into_iter().collect()
                 }
             })
             .filter(|name| !name.starts_with("*.") && seen.insert(name.clone()))
@@ -390,9 +318,7 @@ pub(crate) fn generated_hostname(
 }
 
 fn routed_types(version: &Version) -> impl Iterator<Item = &InstanceTypeSpec> {
-    version
-        .types()
-        .filter(|instance_type| instance_type.is_public())
+    version.types().filter(|instance_type| instance_type.is_public())
 }
 
 /// The versions that the application's shared names lead to, the latest target last.
@@ -404,10 +330,7 @@ fn serving_versions(application: &Application) -> impl Iterator<Item = &Version>
         },
         None => [None, application.current],
     };
-    numbers
-        .into_iter()
-        .flatten()
-        .filter_map(|number| application.versions.get(&number))
+    numbers.into_iter().flatten().filter_map(|number| application.versions.get(&number))
 }
 
 /// Merges the routes of two versions under one name. The later version determines the type.
@@ -425,9 +348,7 @@ fn merge(earlier: &mut Route, later: &Route) {
     earlier.timeouts = later.timeouts;
     earlier.https = later.https;
     earlier.backends.extend(later.backends.iter().cloned());
-    earlier
-        .backends
-        .sort_by_key(|backend| (backend.instance, backend.version));
+    earlier.backends.sort_by_key(|backend| (backend.instance, backend.version));
     earlier.hold = (earlier.hold || later.hold) && earlier.backends.is_empty();
     earlier.lacks_data = earlier.lacks_data && earlier.backends.is_empty();
     for (prefix, route) in &later.paths {
@@ -436,10 +357,7 @@ fn merge(earlier: &mut Route, later: &Route) {
             .entry(prefix.clone())
             .and_modify(|known| merge(known, route))
             // The earlier version answered this path, so requests wait if the later one cannot run yet.
-            .or_insert_with(|| Route {
-                hold: route.backends.is_empty(),
-                ..route.clone()
-            });
+            .or_insert_with(|| Route { hold: route.backends.is_empty(), ..route.clone() });
     }
 }
 
@@ -467,20 +385,11 @@ mod tests {
     fn merged_route_has_both_versions_backends_and_the_later_type() {
         let mut earlier = route("old", &[2]);
 
-        let later = Route {
-            timeouts: TimeoutsSpec {
-                answer: Some(Span::seconds(90)),
-                idle: None,
-            },
-            ..route("new", &[1, 3])
-        };
+        let later =
+            Route { timeouts: TimeoutsSpec { answer: Some(Span::seconds(90)), idle: None }, ..route("new", &[1, 3]) };
         merge(&mut earlier, &later);
 
-        let instances: Vec<u64> = earlier
-            .backends
-            .iter()
-            .map(|backend| backend.instance.0)
-            .collect();
+        let instances: Vec<u64> = earlier.backends.iter().map(|backend| backend.instance.0).collect();
         assert_eq!(instances, [1, 2, 3]);
         assert_eq!(earlier.instance_type.as_str(), "new");
         assert_eq!(earlier.timeouts, later.timeouts);
@@ -488,10 +397,7 @@ mod tests {
 
     #[test]
     fn merged_route_holds_requests_only_while_it_has_no_backends() {
-        let holding = Route {
-            hold: true,
-            ..route("web", &[])
-        };
+        let holding = Route { hold: true, ..route("web", &[]) };
 
         let mut served = holding.clone();
         merge(&mut served, &route("web", &[1]));

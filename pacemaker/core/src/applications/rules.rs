@@ -36,10 +36,7 @@ pub struct ChangeRule {
 
 impl LogCommand for ChangeRule {
     fn needs(&self) -> Option<Feature> {
-        if matches!(
-            self.change,
-            RuleChange::Block { .. } | RuleChange::Open { .. } | RuleChange::Preflights { .. }
-        ) {
+        if matches!(self.change, RuleChange::Block { .. } | RuleChange::Open { .. } | RuleChange::Preflights { .. }) {
             return Some(Feature::AccessExceptions);
         }
         Some(Feature::Rules)
@@ -49,13 +46,8 @@ impl LogCommand for ChangeRule {
         let text = match &self.change {
             RuleChange::Networks { networks } if networks.is_empty() => "allowed all addresses",
             RuleChange::Networks { .. } => "changed the allowed addresses",
-            RuleChange::Password {
-                user,
-                password: Some(_),
-            } => &format!("set the password of the visitor `{user}`"),
-            RuleChange::Password { user, .. } => {
-                &format!("removed the password of the visitor `{user}`")
-            }
+            RuleChange::Password { user, password: Some(_) } => &format!("set the password of the visitor `{user}`"),
+            RuleChange::Password { user, .. } => &format!("removed the password of the visitor `{user}`"),
             RuleChange::Login { is_on: true } => "turned the login on",
             RuleChange::Login { is_on: false } => "turned the login off",
             RuleChange::Block { .. } => "changed the blocked addresses",
@@ -114,18 +106,12 @@ impl ApplicationRules {
     fn change(&mut self, change: RuleChange) -> Result<(), Rejection> {
         match change {
             RuleChange::Networks { networks } => self.access.networks = networks,
-            RuleChange::Password {
-                user,
-                password: Some(password),
-            } => {
+            RuleChange::Password { user, password: Some(password) } => {
                 self.access.passwords.insert(user, password);
             }
             RuleChange::Password { user, .. } => {
                 let reason = "this user has no password: `pm route access show` lists the users";
-                self.access
-                    .passwords
-                    .remove(&user)
-                    .ok_or_else(|| RejectionCode::Invalid.with(reason))?;
+                self.access.passwords.remove(&user).ok_or_else(|| RejectionCode::Invalid.with(reason))?;
             }
             RuleChange::Login { is_on } => self.access.login = is_on,
             RuleChange::Block { networks, remove } => {
@@ -135,12 +121,7 @@ impl ApplicationRules {
                 edit_list(&mut self.access.open_paths, paths, remove)?;
             }
             RuleChange::Preflights { is_on } => self.access.preflights = is_on,
-            RuleChange::MaintenanceOn {
-                allow,
-                hold,
-                retry_after,
-                page,
-            } => {
+            RuleChange::MaintenanceOn { allow, hold, retry_after, page } => {
                 self.maintenance = Some(Maintenance {
                     allow,
                     hold,
@@ -149,25 +130,14 @@ impl ApplicationRules {
                 });
             }
             RuleChange::MaintenanceOff {} => self.maintenance = None,
-            RuleChange::ErrorPage {
-                statuses,
-                page: Some(page),
-            } => {
+            RuleChange::ErrorPage { statuses, page: Some(page) } => {
                 let page = self.store(page);
-                self.error_pages
-                    .extend(statuses.into_iter().map(|status| (status, page.clone())));
+                self.error_pages.extend(statuses.into_iter().map(|status| (status, page.clone())));
             }
-            RuleChange::ErrorPage { statuses, .. } => self
-                .error_pages
-                .retain(|status, _| !statuses.contains(status)),
+            RuleChange::ErrorPage { statuses, .. } => self.error_pages.retain(|status, _| !statuses.contains(status)),
         }
-        let used = self
-            .maintenance
-            .iter()
-            .flat_map(|one| &one.page)
-            .chain(self.error_pages.values());
-        self.pages
-            .retain(|digest, _| used.clone().any(|one| one == digest));
+        let used = self.maintenance.iter().flat_map(|one| &one.page).chain(self.error_pages.values());
+        self.pages.retain(|digest, _| used.clone().any(|one| one == digest));
         Ok(())
     }
 
@@ -181,9 +151,7 @@ impl ApplicationRules {
         let maintenance = self.maintenance.as_ref();
         let is_name = |user: &String| {
             (1..=NAME_MAX_CHARACTERS).contains(&user.len())
-                && user
-                    .bytes()
-                    .all(|one| one.is_ascii_graphic() && one != b':')
+                && user.bytes().all(|one| one.is_ascii_graphic() && one != b':')
         };
         let reason = if self
             .access
@@ -203,20 +171,12 @@ impl ApplicationRules {
         } else if self.access.passwords.len() > PASSWORDS_MAX {
             format!("at most {PASSWORDS_MAX} visitors can have a password: use the login for more")
         } else if !self.access.passwords.keys().all(is_name) {
-            format!(
-                "the name of a visitor has 1 to {NAME_MAX_CHARACTERS} ASCII characters, without spaces and colons"
-            )
+            format!("the name of a visitor has 1 to {NAME_MAX_CHARACTERS} ASCII characters, without spaces and colons")
         } else if maintenance.and_then(|one| one.hold) > Some(MAINTENANCE_HOLD_MAX) {
             format!("requests can be held for at most {MAINTENANCE_HOLD_MAX}")
         } else if self.pages.values().any(|page| page.len() > PAGE_MAX_BYTES) {
-            format!(
-                "a page can have at most {PAGE_MAX_BYTES} bytes: load large images from another site"
-            )
-        } else if let Some(status) = self
-            .error_pages
-            .keys()
-            .find(|one| !PAGE_STATUSES.contains(one))
-        {
+            format!("a page can have at most {PAGE_MAX_BYTES} bytes: load large images from another site")
+        } else if let Some(status) = self.error_pages.keys().find(|one| !PAGE_STATUSES.contains(one)) {
             format!("the router has no page for status {status}, only for {PAGE_STATUSES:?}")
         } else {
             return Ok(());
@@ -233,9 +193,7 @@ impl State {
     pub fn rules_view(&self, id: ApplicationId) -> Result<RulesView, Rejection> {
         let application = self.find_application(id)?;
         let rules = &application.rules;
-        let restricted = application
-            .current_types()
-            .filter(|one| one.rules.login || !one.rules.networks.is_empty());
+        let restricted = application.current_types().filter(|one| one.rules.login || !one.rules.networks.is_empty());
         Ok(RulesView {
             networks: rules.access.networks.clone(),
             users: rules.access.passwords.keys().cloned().collect(),
@@ -259,19 +217,14 @@ impl State {
 
     /// The TCP ports, and the reasons why visitors may not get the current release.
     pub(super) fn describe_routing(&self, application: &Application) -> Vec<String> {
-        let maintenance = application.rules.maintenance.iter().map(|_| {
-            format!(
-                "maintenance is on: `pm route maintenance off {}` ends it",
-                self.typed(application.id)
-            )
-        });
+        let maintenance =
+            application.rules.maintenance.iter().map(|_| {
+                format!("maintenance is on: `pm route maintenance off {}` ends it", self.typed(application.id))
+            });
         let ports = application.current_types().flat_map(|one| {
             one.rules.tcp.iter().filter_map(|service| {
                 let hostname = self.type_hostname(application, &one.name)?;
-                Some(format!(
-                    "`{}` accepts TCP at {hostname}:{}",
-                    one.name, service.port
-                ))
+                Some(format!("`{}` accepts TCP at {hostname}:{}", one.name, service.port))
             })
         });
         ports
@@ -283,21 +236,17 @@ impl State {
     }
 
     /// The TCP ports of an application on which a router cannot listen.
-    pub(super) fn describe_closed_ports(
-        &self,
-        application: &Application,
-        reports: &NodeReports,
-    ) -> Vec<String> {
+    pub(super) fn describe_closed_ports(&self, application: &Application, reports: &NodeReports) -> Vec<String> {
         let mut lines = Vec::new();
         for service in application.current_types().flat_map(|one| &one.rules.tcp) {
-            let routers = reports
-                .routers
-                .iter()
-                .filter(|(_, one)| one.report.closed_ports.contains(&service.port));
-            lines.extend(routers.map(|(node, _)| format!(
-                "the router of {} cannot listen on port {}: another program has it, or it needs root",
-                self.describe_node(*node), service.port
-            )));
+            let routers = reports.routers.iter().filter(|(_, one)| one.report.closed_ports.contains(&service.port));
+            lines.extend(routers.map(|(node, _)| {
+                format!(
+                    "the router of {} cannot listen on port {}: another program has it, or it needs root",
+                    self.describe_node(*node),
+                    service.port
+                )
+            }));
         }
         lines
     }

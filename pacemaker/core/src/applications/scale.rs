@@ -58,19 +58,13 @@ impl LogCommand for Scale {
         let application = change.state.find_application(self.application)?;
         application.check_not_managed()?;
         let Some(version) = application.current_version() else {
-            return Err(RejectionCode::VersionState.with(format!(
-                "application `{}` has no current release to scale: promote one",
-                application.name
-            )));
+            return Err(RejectionCode::VersionState
+                .with(format!("application `{}` has no current release to scale: promote one", application.name)));
         };
         let number = version.number;
         for (name, quantity) in &self.quantities {
             if version.instance_type(name).is_none() {
-                let known: Vec<&str> = version
-                    .quantities
-                    .keys()
-                    .map(InstanceTypeName::as_str)
-                    .collect();
+                let known: Vec<&str> = version.quantities.keys().map(InstanceTypeName::as_str).collect();
                 return Err(RejectionCode::InstanceTypeNotFound.with(format!(
                     "release {number} of `{}` has no instance type `{name}`; it has {}",
                     application.name,
@@ -87,9 +81,7 @@ impl LogCommand for Scale {
         change.state.check_instances(added)?;
         let mut scaled = version.clone();
         scaled.quantities.extend(self.quantities.clone());
-        change
-            .state
-            .check_quota(application, &scaled, VersionPlacement::Current)?;
+        change.state.check_quota(application, &scaled, VersionPlacement::Current)?;
         if let Some(version) = change.version(self.application, number) {
             version.quantities.extend(self.quantities.clone());
         }

@@ -10,11 +10,7 @@ use crate::state::State;
 
 impl State {
     /// The subjects of all applications, or of one, at this level of detail.
-    pub fn subjects(
-        &self,
-        series: SeriesGrouping,
-        application: Option<ApplicationId>,
-    ) -> BTreeSet<Subject> {
+    pub fn subjects(&self, series: SeriesGrouping, application: Option<ApplicationId>) -> BTreeSet<Subject> {
         let is_selected = |id| application.is_none_or(|only| only == id);
         if series == SeriesGrouping::Application {
             let all = self.applications.keys().copied();
@@ -35,10 +31,7 @@ impl State {
     }
 
     /// The name of an application, and its workspace.
-    pub fn application_name(
-        &self,
-        id: ApplicationId,
-    ) -> Option<(&ApplicationName, &WorkspaceStub)> {
+    pub fn application_name(&self, id: ApplicationId) -> Option<(&ApplicationName, &WorkspaceStub)> {
         let application = self.applications.get(&id)?;
         let workspace = self.workspaces.get(&application.workspace)?;
         Some((&application.name, &workspace.stub))

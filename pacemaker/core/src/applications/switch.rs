@@ -12,13 +12,8 @@ impl Transition<'_> {
     pub(crate) fn begin_switch(&mut self, id: ApplicationId, to: VersionNumber) {
         let (generation, since) = (self.index(), self.now());
         if let Some(application) = self.application(id) {
-            application.switch = Some(Switch {
-                from: application.current,
-                to,
-                phase: SwitchPhase::Both,
-                generation,
-                since,
-            });
+            application.switch =
+                Some(Switch { from: application.current, to, phase: SwitchPhase::Both, generation, since });
         }
     }
 
@@ -67,16 +62,9 @@ impl Transition<'_> {
                 application.previous = switch.from.or(application.previous);
             }
             application.current = Some(switch.to);
-            let earlier = application
-                .watch
-                .filter(|_| is_restart)
-                .map(|watch| watch.baseline);
+            let earlier = application.watch.filter(|_| is_restart).map(|watch| watch.baseline);
             let baseline = application.page_check.take().and(switch.from).or(earlier);
-            application.watch = baseline.map(|baseline| ReleaseWatch {
-                version: switch.to,
-                baseline,
-                since,
-            });
+            application.watch = baseline.map(|baseline| ReleaseWatch { version: switch.to, baseline, since });
             if let Some(version) = application.versions.get_mut(&switch.to) {
                 version.is_untried = false;
             }
@@ -97,15 +85,10 @@ impl Transition<'_> {
         let Some(application) = self.state.applications.get(&id) else {
             return;
         };
-        if !application.handover
-            || application.awaits_pages()
-            || !application.carry_over.stopping.is_empty()
-        {
+        if !application.handover || application.awaits_pages() || !application.carry_over.stopping.is_empty() {
             return;
         }
-        let owner = application
-            .exclusive_owner
-            .and_then(|number| application.versions.get(&number));
+        let owner = application.exclusive_owner.and_then(|number| application.versions.get(&number));
         let is_settled = owner.is_none_or(|version| {
             version
                 .types()

@@ -6,9 +6,7 @@ use common::job::{JobKind, StepName};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
-use super::checks::{
-    check_idle, check_not_current, check_prepared, version_state, wanted_instances,
-};
+use super::checks::{check_idle, check_not_current, check_prepared, version_state, wanted_instances};
 use crate::cluster::VersionPlacement;
 use crate::jobs::{STARTING_STEPS, switching_steps, with_release, with_services};
 use crate::log_command::{AuditMessage, LogCommand};
@@ -28,10 +26,7 @@ impl Rollback {
     /// The command that it stands for while a release has a weight, because that is the latest change.
     fn as_canary_stop(self, state: &State) -> Option<StopVersion> {
         let canary = state.applications.get(&self.application)?.rules.trial?;
-        Some(StopVersion(VersionTarget::new(
-            self.application,
-            canary.version,
-        )))
+        Some(StopVersion(VersionTarget::new(self.application, canary.version)))
     }
 }
 
@@ -104,9 +99,7 @@ impl LogCommand for StartVersion {
             return Err(version_state(application, version, problem));
         }
         change.state.check_instances(wanted_instances(version))?;
-        change
-            .state
-            .check_quota(application, version, VersionPlacement::Beside)?;
+        change.state.check_quota(application, version, VersionPlacement::Beside)?;
         let steps = with_services(version, change.state.protocol, &STARTING_STEPS);
         Ok(change.begin_job(JobKind::Start, self.0, &steps))
     }
@@ -143,10 +136,7 @@ impl LogCommand for PromoteVersion {
     const NEEDS: Option<Feature> = None;
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let VersionTarget {
-            application,
-            version,
-        } = self.0;
+        let VersionTarget { application, version } = self.0;
         let before = state.describe_current(application);
         let text = format!("made release {version} current{before}");
         Some(AuditMessage::application(application, text))
@@ -175,18 +165,10 @@ impl LogCommand for DeregisterVersion {
         match version.state {
             VersionState::Ready => {}
             VersionState::Running => {
-                return Err(version_state(
-                    application,
-                    version,
-                    "is running: stop it first",
-                ));
+                return Err(version_state(application, version, "is running: stop it first"));
             }
             VersionState::New | VersionState::Prepared => {
-                return Err(version_state(
-                    application,
-                    version,
-                    "has no instances on any node",
-                ));
+                return Err(version_state(application, version, "has no instances on any node"));
             }
         }
         Ok(change.begin_job(JobKind::Deregister, self.0, &[StepName::Deregister]))
@@ -194,11 +176,7 @@ impl LogCommand for DeregisterVersion {
 }
 
 impl Transition<'_> {
-    pub(super) fn make_current(
-        &mut self,
-        kind: JobKind,
-        target: VersionTarget,
-    ) -> Result<Outcome, Rejection> {
+    pub(super) fn make_current(&mut self, kind: JobKind, target: VersionTarget) -> Result<Outcome, Rejection> {
         let (application, version) = self.idle_target(target)?;
         check_prepared(application, version)?;
         if application.current == Some(version.number) {
@@ -207,14 +185,10 @@ impl Transition<'_> {
         if version.goal != VersionGoal::Running {
             self.state.check_instances(wanted_instances(version))?;
         }
-        self.state
-            .check_quota(application, version, VersionPlacement::Current)?;
+        self.state.check_quota(application, version, VersionPlacement::Current)?;
         // A rollback restores what ran before, unchanged, so it runs no release commands.
-        let steps = if kind == JobKind::Rollback {
-            switching_steps()
-        } else {
-            with_release(version, &switching_steps())
-        };
+        let steps =
+            if kind == JobKind::Rollback { switching_steps() } else { with_release(version, &switching_steps()) };
         let steps = with_services(version, self.state.protocol, &steps);
         if let Some(version) = self.version(target.application, target.version) {
             version.retreat = None;
@@ -222,40 +196,25 @@ impl Transition<'_> {
         Ok(self.begin_job(kind, target, &steps))
     }
 
-    pub(super) fn idle_target(
-        &self,
-        target: VersionTarget,
-    ) -> Result<(&Application, &Version), Rejection> {
+    pub(super) fn idle_target(&self, target: VersionTarget) -> Result<(&Application, &Version), Rejection> {
         let application = self.state.find_application(target.application)?;
         let Some(version) = application.versions.get(&target.version) else {
-            return Err(RejectionCode::VersionNotFound.with(format!(
-                "application `{}` has no release {}",
-                application.name, target.version
-            )));
+            return Err(RejectionCode::VersionNotFound
+                .with(format!("application `{}` has no release {}", application.name, target.version)));
         };
         check_idle(application)?;
         Ok((application, version))
     }
 
     /// Sets the goal of a version's instances.
-    pub(crate) fn set_version_goal(
-        &mut self,
-        id: ApplicationId,
-        number: VersionNumber,
-        goal: VersionGoal,
-    ) {
+    pub(crate) fn set_version_goal(&mut self, id: ApplicationId, number: VersionNumber, goal: VersionGoal) {
         if let Some(version) = self.version(id, number) {
             version.goal = goal;
         }
     }
 
     /// Records the state that a version has reached.
-    pub(crate) fn set_version_state(
-        &mut self,
-        id: ApplicationId,
-        number: VersionNumber,
-        state: VersionState,
-    ) {
+    pub(crate) fn set_version_state(&mut self, id: ApplicationId, number: VersionNumber, state: VersionState) {
         let mut writes_files = false;
         if let Some(version) = self.version(id, number) {
             version.state = state;
@@ -272,8 +231,6 @@ impl State {
     pub(super) fn describe_current(&self, application: ApplicationId) -> String {
         let application = self.applications.get(&application);
         let current = application.and_then(|application| application.current);
-        current.map_or_else(String::new, |current| {
-            format!("; release {current} was current")
-        })
+        current.map_or_else(String::new, |current| format!("; release {current} was current"))
     }
 }

@@ -39,27 +39,16 @@ impl State {
     /// Applications as the API shows them.
     pub fn application_views(&self, routers: RouterPorts) -> Vec<ApplicationView> {
         let addresses = self.addresses(routers);
-        self.applications
-            .values()
-            .filter_map(|application| self.view(application, &addresses))
-            .collect()
+        self.applications.values().filter_map(|application| self.view(application, &addresses)).collect()
     }
 
     /// One application.
-    pub fn application_view(
-        &self,
-        application: ApplicationId,
-        routers: RouterPorts,
-    ) -> Option<ApplicationView> {
+    pub fn application_view(&self, application: ApplicationId, routers: RouterPorts) -> Option<ApplicationView> {
         let application = self.applications.get(&application)?;
         self.view(application, &self.addresses(routers))
     }
 
-    fn view(
-        &self,
-        application: &Application,
-        addresses: &Addresses<'_>,
-    ) -> Option<ApplicationView> {
+    fn view(&self, application: &Application, addresses: &Addresses<'_>) -> Option<ApplicationView> {
         let current = application.current_version();
         Some(ApplicationView {
             id: application.id,
@@ -67,10 +56,7 @@ impl State {
             workspace: self.workspaces.get(&application.workspace)?.stub.clone(),
             current: application.current,
             previous: application.previous,
-            weight: application.rules.trial.map(|trial| Weight {
-                version: trial.version,
-                percent: trial.percent,
-            }),
+            weight: application.rules.trial.map(|trial| Weight { version: trial.version, percent: trial.percent }),
             routing: self.describe_routing(application),
             is_in_maintenance: application.rules.maintenance.is_some(),
             versions: application
@@ -80,9 +66,7 @@ impl State {
                 .map(|version| self.version_view(application, version))
                 .collect(),
             job: application.busy_with(),
-            urls: current
-                .map(|version| self.urls(application, version, addresses))
-                .unwrap_or_default(),
+            urls: current.map(|version| self.urls(application, version, addresses)).unwrap_or_default(),
             failing_crons: self.failing_crons_of(application),
             // Depends on the time, so the caller adds them.
             failing_backups: Vec::new(),
@@ -95,9 +79,7 @@ impl State {
             stopped: application.stopped,
             uses_installed_tools: self.uses_installed_tools(application),
             condition: Some(self.condition(application)),
-            keep: current
-                .map_or(&application.keep, |one| &one.spec.keep)
-                .clone(),
+            keep: current.map_or(&application.keep, |one| &one.spec.keep).clone(),
         })
     }
 
@@ -117,28 +99,18 @@ impl State {
             recipe: version.spec.recipe.clone(),
             is_untried: version.is_untried,
             tools: self.tool_views(application, version),
-            instance_types: version
-                .types()
-                .map(|spec| self.type_view(version, spec))
-                .collect(),
+            instance_types: version.types().map(|spec| self.type_view(version, spec)).collect(),
         }
     }
 
     fn type_view(&self, version: &Version, spec: &InstanceTypeSpec) -> InstanceTypeView {
-        let volumes = spec
-            .runtime
-            .image()
-            .into_iter()
-            .flat_map(|image| &image.volumes);
+        let volumes = spec.runtime.image().into_iter().flat_map(|image| &image.volumes);
         InstanceTypeView {
             name: spec.name.clone(),
             volumes: volumes.map(|volume| volume.path.clone()).collect(),
             image: spec.runtime.image().map(|image| image.source.to_string()),
             interpolates: spec.runtime.image().is_some_and(|image| image.interpolates),
-            has_environment: spec
-                .runtime
-                .image()
-                .is_some_and(|image| image.container.environment.is_some()),
+            has_environment: spec.runtime.image().is_some_and(|image| image.container.environment.is_some()),
             is_public: Some(spec.is_public()),
             auto_update: spec.runtime.image().is_some_and(|image| image.is_updated),
             port: spec.sandbox.port,
@@ -152,12 +124,7 @@ impl State {
         }
     }
 
-    fn urls(
-        &self,
-        application: &Application,
-        version: &Version,
-        addresses: &Addresses<'_>,
-    ) -> Vec<String> {
+    fn urls(&self, application: &Application, version: &Version, addresses: &Addresses<'_>) -> Vec<String> {
         let names = self.reachable_hostnames(application, version).into_iter();
         names.map(|name| addresses.url(&name)).collect()
     }
@@ -174,22 +141,14 @@ fn instance_view(state: &State, instance: &Instance) -> InstanceView {
         restarts: instance.seen.restarts,
         failure: instance.seen.failure.clone(),
         since: instance.since,
-        unreachable_from: instance
-            .seen
-            .unreachable
-            .iter()
-            .flat_map(|unreachable| &unreachable.from)
-            .copied()
-            .collect(),
+        unreachable_from: instance.seen.unreachable.iter().flat_map(|unreachable| &unreachable.from).copied().collect(),
         unready: instance.seen.unready.clone(),
         is_overloaded: instance.is_overloaded(),
         is_moving: instance.is_moving,
         is_asleep: state.is_asleep(instance),
         is_completed: instance.seen.state == common::instance::InstanceState::Running
             && instance.seen.pid.is_none()
-            && state
-                .type_of(instance)
-                .is_some_and(|(_, spec)| spec.standalone),
+            && state.type_of(instance).is_some_and(|(_, spec)| spec.standalone),
         // Not part of the state: the leader adds it from reports.
         usage: None,
     }
@@ -208,9 +167,7 @@ impl State {
                 name: service.name.clone(),
                 plugin: service.plugin.clone(),
                 kind: self.kind_of(application.id, service),
-                is_used: wanted
-                    .iter()
-                    .any(|one| one.name == service.name && one.plugin == service.plugin),
+                is_used: wanted.iter().any(|one| one.name == service.name && one.plugin == service.plugin),
                 // For a managed server, the application that uses it shows this.
                 missing: match application.serves {
                     Some(_) => None,
@@ -229,13 +186,10 @@ impl State {
                     (service.plugin.as_str() == ATTACHED).then(|| other.name.clone())
                 }),
                 backups: self.backup_views(application, &service.name),
-                earlier_files: server
-                    .map(|server| self.earlier_files(server))
-                    .unwrap_or_default(),
+                earlier_files: server.map(|server| self.earlier_files(server)).unwrap_or_default(),
                 plan: self.schedule_of(application, &service.name),
                 tests: backups.map(Backups::test_views).unwrap_or_default(),
-                under_way: backups
-                    .and_then(|backups| backups.wanted.as_ref().map(BackupOrder::task)),
+                under_way: backups.and_then(|backups| backups.wanted.as_ref().map(BackupOrder::task)),
                 ended: backups.and_then(|backups| backups.ended.clone()),
                 copies: self.copies_of(application, &service.name),
                 risk_advice: risk.as_ref().and_then(|risk| risk.advice.clone()),

@@ -62,10 +62,7 @@ impl Transition<'_> {
 
     /// Stops the warm version.
     pub(crate) fn stop_warm(&mut self, id: ApplicationId) {
-        let Some(warm) = self
-            .application(id)
-            .and_then(|application| application.warm.take())
-        else {
+        let Some(warm) = self.application(id).and_then(|application| application.warm.take()) else {
             return;
         };
         self.set_version_goal(id, warm.version, VersionGoal::Registered);
@@ -91,9 +88,7 @@ impl Transition<'_> {
             .versions
             .values()
             .rev()
-            .filter(|version| {
-                version.state == VersionState::Ready && version.goal == VersionGoal::Registered
-            })
+            .filter(|version| version.state == VersionState::Ready && version.goal == VersionGoal::Registered)
             .map(|version| version.number)
             .filter(|number| Some(*number) != current && Some(*number) != previous)
             .skip(REGISTERED_VERSIONS_KEPT)
@@ -109,11 +104,6 @@ impl Transition<'_> {
 
 pub(crate) fn plan_warm(new_plan: &PlanBuilder<'_>, application: &Application) -> Option<Action> {
     let warm = application.warm?;
-    let is_due =
-        new_plan.now >= warm.until && !new_plan.state.is_busy_with(application, warm.version);
-    is_due.then_some(Action::EndWarm {
-        application: application.id,
-        version: warm.version,
-        until: warm.until,
-    })
+    let is_due = new_plan.now >= warm.until && !new_plan.state.is_busy_with(application, warm.version);
+    is_due.then_some(Action::EndWarm { application: application.id, version: warm.version, until: warm.until })
 }

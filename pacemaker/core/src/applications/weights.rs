@@ -38,10 +38,7 @@ impl LogCommand for WeighVersion {
     const NEEDS: Option<Feature> = Some(Feature::Rules);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let text = format!(
-            "gave release {} a weight of {}%",
-            self.target.version, self.percent
-        );
+        let text = format!("gave release {} a weight of {}%", self.target.version, self.percent);
         Some(AuditMessage::application(self.target.application, text))
     }
 
@@ -49,32 +46,20 @@ impl LogCommand for WeighVersion {
         let (application, version) = change.idle_target(self.target)?;
         check_prepared(application, version)?;
         let refuse = |problem: &str| Err(version_state(application, version, problem));
-        let Some(baseline) = application
-            .current
-            .filter(|current| *current != version.number)
-        else {
-            return refuse(
-                "can only have a weight while another release is current: deploy with `--no-promote`",
-            );
+        let Some(baseline) = application.current.filter(|current| *current != version.number) else {
+            return refuse("can only have a weight while another release is current: deploy with `--no-promote`");
         };
         if !(1..100).contains(&self.percent) {
             return refuse("can have a weight from 1% to 99%");
         }
-        if let Some(other) = application
-            .rules
-            .trial
-            .filter(|canary| canary.version != version.number)
-        {
+        if let Some(other) = application.rules.trial.filter(|canary| canary.version != version.number) {
             return refuse(&format!(
                 "cannot have a weight while r{} has one: promote that, or roll it back",
                 other.version
             ));
         }
         let types = version.types();
-        if let Some(exclusive) = types
-            .chain(application.current_types())
-            .find(|one| one.exclusive && !one.standalone)
-        {
+        if let Some(exclusive) = types.chain(application.current_types()).find(|one| one.exclusive && !one.standalone) {
             return refuse(&format!(
                 "cannot run next to the current release, because `{}` is exclusive or keeps files",
                 exclusive.name
@@ -83,21 +68,10 @@ impl LogCommand for WeighVersion {
         if version.goal != VersionGoal::Running {
             change.state.check_instances(wanted_instances(version))?;
         }
-        change
-            .state
-            .check_quota(application, version, VersionPlacement::Beside)?;
+        change.state.check_quota(application, version, VersionPlacement::Beside)?;
 
-        let steps = with_services(
-            version,
-            change.state.protocol,
-            &with_release(version, &STARTING_STEPS),
-        );
-        let canary = Canary {
-            version: version.number,
-            baseline,
-            percent: self.percent,
-            since: change.now(),
-        };
+        let steps = with_services(version, change.state.protocol, &with_release(version, &STARTING_STEPS));
+        let canary = Canary { version: version.number, baseline, percent: self.percent, since: change.now() };
         change.forget_warm(self.target.application, canary.version);
         if let Some(application) = change.application(self.target.application) {
             application.rules.trial = Some(canary);
@@ -124,25 +98,16 @@ impl LogCommand for FailCanary {
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::application(
             self.application,
-            format!(
-                "rolled back release {}, which had a weight",
-                self.trial.version
-            ),
+            format!("rolled back release {}, which had a weight", self.trial.version),
         ))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let application = change.state.find_application(self.application)?;
-        if application.rules.trial != Some(self.trial)
-            || change.state.is_busy_with(application, self.trial.version)
-        {
+        if application.rules.trial != Some(self.trial) || change.state.is_busy_with(application, self.trial.version) {
             return Err(stale("the weight has changed since it was measured"));
         }
-        let failed = FailedCanary {
-            trial: self.trial,
-            reason: self.reason.clone(),
-            at: change.now(),
-        };
+        let failed = FailedCanary { trial: self.trial, reason: self.reason.clone(), at: change.now() };
         change.end_canary(self.application);
         if let Some(application) = change.application(self.application) {
             application.rules.failed_trial = Some(failed);
@@ -154,26 +119,15 @@ impl LogCommand for FailCanary {
 impl Transition<'_> {
     /// Scales the release with a weight like the current one, so that it can take over. Beyond a limit, nothing
     /// changes.
-    pub(super) fn scale_canary(
-        &mut self,
-        id: ApplicationId,
-        quantities: &BTreeMap<InstanceTypeName, u32>,
-    ) {
+    pub(super) fn scale_canary(&mut self, id: ApplicationId, quantities: &BTreeMap<InstanceTypeName, u32>) {
         let scaled = self.state.applications.get(&id).and_then(|application| {
-            let mut version = application
-                .versions
-                .get(&application.rules.trial?.version)?
-                .clone();
+            let mut version = application.versions.get(&application.rules.trial?.version)?.clone();
             let before = wanted_instances(&version);
             for (name, quantity) in &mut version.quantities {
                 *quantity = quantities.get(name).copied().unwrap_or(*quantity);
             }
-            self.state
-                .check_instances(wanted_instances(&version).saturating_sub(before))
-                .ok()?;
-            self.state
-                .check_quota(application, &version, VersionPlacement::Beside)
-                .ok()?;
+            self.state.check_instances(wanted_instances(&version).saturating_sub(before)).ok()?;
+            self.state.check_quota(application, &version, VersionPlacement::Beside).ok()?;
             Some(version)
         });
         if let Some(scaled) = scaled
@@ -215,34 +169,19 @@ impl State {
     pub fn canary(&self, id: ApplicationId) -> Option<(Canary, Option<String>)> {
         let application = self.applications.get(&id)?;
         let (canary, version) = application.running_canary()?;
-        let crashes = self
-            .crash_reason(version)
-            .filter(|_| self.has_stayed_up(application, canary.baseline));
-        Some((
-            canary,
-            crashes.map(|reason| format!("it kept crashing: {reason}")),
-        ))
+        let crashes = self.crash_reason(version).filter(|_| self.has_stayed_up(application, canary.baseline));
+        Some((canary, crashes.map(|reason| format!("it kept crashing: {reason}"))))
     }
 
     /// The weight of a release, or why it lost it.
     pub(crate) fn describe_canary(&self, application: &Application) -> Option<String> {
-        if let Some(FailedCanary {
-            trial: canary,
-            reason,
-            ..
-        }) = &application.rules.failed_trial
-        {
+        if let Some(FailedCanary { trial: canary, reason, .. }) = &application.rules.failed_trial {
             return Some(format!(
                 "release {} had {}% of the visitors, and was rolled back: {reason}",
                 canary.version, canary.percent
             ));
         }
-        let (
-            Canary {
-                version, percent, ..
-            },
-            _,
-        ) = application.running_canary()?;
+        let (Canary { version, percent, .. }, _) = application.running_canary()?;
         let typed = self.typed(application.id);
         Some(format!(
             "release {version} gets {percent}% of the visitors: `pm release promote {typed} r{version}` gives it all, `pm rollback {typed}` none"

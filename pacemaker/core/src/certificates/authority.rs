@@ -38,9 +38,7 @@ impl LogCommand for SetAuthority {
             Some(Authority::Acme(acme)) => {
                 format!("set the certificate authority to {}", acme.directory)
             }
-            Some(Authority::Own(_)) => {
-                "set the certificate authority to the cluster itself".to_owned()
-            }
+            Some(Authority::Own(_)) => "set the certificate authority to the cluster itself".to_owned(),
             None => "turned off automatic certificates".to_owned(),
         }))
     }
@@ -97,7 +95,5 @@ impl LogCommand for RecordAccount {
 }
 
 fn stale() -> Rejection {
-    RejectionCode::Stale.with(
-        "another authority signs certificates now, or the cluster already has an account there",
-    )
+    RejectionCode::Stale.with("another authority signs certificates now, or the cluster already has an account there")
 }

@@ -74,10 +74,7 @@ impl State {
     /// The addresses of routers that the cluster knows. A load balancer in front of them may have others.
     pub fn router_addresses(&self) -> Vec<IpAddr> {
         let routers = self.live_routers();
-        routers
-            .flat_map(|node| node.node.visitor_addresses())
-            .copied()
-            .collect()
+        routers.flat_map(|node| node.node.visitor_addresses()).copied().collect()
     }
 
     /// The addresses at which other nodes reach the live routers.
@@ -128,11 +125,7 @@ impl State {
         let unsigned = uncovered.filter_map(|name| {
             let reason = authority.refusal_reason(&name)?;
             let until = None;
-            Some(WaitingHostname {
-                name,
-                reason,
-                until,
-            })
+            Some(WaitingHostname { name, reason, until })
         });
         let signed = certificates.first_signed.values();
         let signed = signed.filter(|at| is_within_week(**at, now));
@@ -148,9 +141,7 @@ impl State {
     /// The certificate to request now for one hostname, if any.
     pub fn due_certificate(&self, name: &str, now: Timestamp) -> Option<DueCertificate> {
         let known = self.certificates.by_name();
-        self.is_certified(name)
-            .then(|| self.due(name.to_owned(), &known, now))
-            .flatten()
+        self.is_certified(name).then(|| self.due(name.to_owned(), &known, now)).flatten()
     }
 
     /// True for a hostname that people use, which therefore gets a certificate.
@@ -167,11 +158,7 @@ impl State {
     pub fn obsolete_certificates(&self, now: Timestamp) -> Vec<(String, Timestamp)> {
         let by_name = self.certificates.by_name();
         let is_replaced = |one: &KnownCertificate| {
-            let lasts = |name| {
-                by_name
-                    .of(name)
-                    .is_some_and(|best| one.until < best.known.until)
-            };
+            let lasts = |name| by_name.of(name).is_some_and(|best| one.until < best.known.until);
             now.after(REPLACED_BEFORE) >= one.until && one.names.iter().all(|name| lasts(name))
         };
         let is_unwanted = |one: &KnownCertificate| {
@@ -189,26 +176,15 @@ impl State {
     fn due(&self, name: String, known: &ByName<'_>, now: Timestamp) -> Option<DueCertificate> {
         let authority = self.certificates.authority.as_ref()?;
         let failure = self.certificates.failures.get(&name);
-        let paused =
-            failure.filter(|failure| now < failure.again && failure.again.since(now) <= DELAY_MAX);
+        let paused = failure.filter(|failure| now < failure.again && failure.again.since(now) <= DELAY_MAX);
         let is_deferred = paused.is_some_and(|failure| !failure.is_unreachable);
         let best = known.of(&name);
-        let is_served = best
-            .is_some_and(|best| !best.has_old_signer && !authority.needs_renewal(best.known, now));
+        let is_served = best.is_some_and(|best| !best.has_old_signer && !authority.needs_renewal(best.known, now));
         // First certificates are scarce, and nobody has a link to such a name.
-        let is_unused = best.is_none()
-            && matches!(authority, Authority::Acme(_))
-            && self.is_generated_from(&name, 1);
-        let owner = self
-            .claims
-            .get(&name)
-            .and_then(|owner| self.applications.get(owner));
+        let is_unused = best.is_none() && matches!(authority, Authority::Acme(_)) && self.is_generated_from(&name, 1);
+        let owner = self.claims.get(&name).and_then(|owner| self.applications.get(owner));
         let is_trial = owner.is_some_and(|owner| owner.name.as_str() == TRIAL_APPLICATION);
-        let is_due = authority.refusal_reason(&name).is_none()
-            && !is_trial
-            && !is_deferred
-            && !is_served
-            && !is_unused;
+        let is_due = authority.refusal_reason(&name).is_none() && !is_trial && !is_deferred && !is_served && !is_unused;
         is_due.then(|| DueCertificate {
             failures: failure.map_or(0, |failure| failure.count),
             is_generated: self.is_generated(&name),
@@ -229,21 +205,14 @@ impl State {
         let Some(owner) = owner.and_then(|owner| self.applications.get(owner)) else {
             return false;
         };
-        let mut types = owner
-            .versions
-            .values()
-            .flat_map(|version| &version.spec.instance_types);
-        types.any(|one| {
-            self.type_hostnames(owner, &one.name)
-                .skip(first)
-                .any(|uploaded| uploaded == name)
-        })
+        let mut types = owner.versions.values().flat_map(|version| &version.spec.instance_types);
+        types.any(|one| self.type_hostnames(owner, &one.name).skip(first).any(|uploaded| uploaded == name))
     }
 
     /// The generated hostnames that get their first certificate from this authority with this one.
     pub(super) fn names_signed_first(&self, new: &KnownCertificate) -> Vec<String> {
-        let is_limited = matches!(self.certificates.authority, Some(Authority::Acme(_)))
-            && new.origin == Origin::Authority;
+        let is_limited =
+            matches!(self.certificates.authority, Some(Authority::Acme(_))) && new.origin == Origin::Authority;
         let is_known = |name: &str| {
             let mut known = self.certificates.known.values();
             known.any(|old| old.signer == new.signer && old.covers(name))
@@ -267,9 +236,9 @@ impl Authority {
             Self::Acme(_) if name.contains('_') => {
                 Some("only the cluster's own authority signs for a hostname with `_`")
             }
-            Self::Acme(_) if !name.contains('.') || name.ends_with(".localhost") => Some(
-                "only the cluster's own authority signs for a hostname that is not in the public DNS",
-            ),
+            Self::Acme(_) if !name.contains('.') || name.ends_with(".localhost") => {
+                Some("only the cluster's own authority signs for a hostname that is not in the public DNS")
+            }
             Self::Acme(_) => None,
         }
     }
@@ -293,9 +262,7 @@ fn renewal_time(known: &KnownCertificate) -> Timestamp {
         Origin::Administrator => TAKEOVER_BEFORE.min(lifetime),
         Origin::Authority => {
             let name = known.names.first().map(String::as_str).unwrap_or_default();
-            let number = name.bytes().fold(0_u64, |number, byte| {
-                number.wrapping_mul(31).wrapping_add(u64::from(byte))
-            });
+            let number = name.bytes().fold(0_u64, |number, byte| number.wrapping_mul(31).wrapping_add(u64::from(byte)));
             let early = lifetime.0 / 20;
             Span((lifetime.0 / 3).saturating_add(number.checked_rem(early).unwrap_or(0)))
         }
@@ -322,18 +289,11 @@ mod tests {
             signer: None,
             is_due_early: false,
         };
-        let days: BTreeSet<u64> = (0..100)
-            .map(|number| renewal_time(&known(&format!("app{number}.example.com"))).0 / DAY)
-            .collect();
+        let days: BTreeSet<u64> =
+            (0..100).map(|number| renewal_time(&known(&format!("app{number}.example.com"))).0 / DAY).collect();
 
-        assert!(
-            days.iter().all(|day| (55..=60).contains(day)) && days.len() > 3,
-            "{days:?}"
-        );
-        let uploaded = KnownCertificate {
-            origin: Origin::Administrator,
-            ..known("one.example.com")
-        };
+        assert!(days.iter().all(|day| (55..=60).contains(day)) && days.len() > 3, "{days:?}");
+        let uploaded = KnownCertificate { origin: Origin::Administrator, ..known("one.example.com") };
         assert_eq!(renewal_time(&uploaded).0 / DAY, 87);
     }
 }

@@ -83,16 +83,14 @@ impl LogCommand for KeepCertificate {
         let first = change.state.names_signed_first(new);
         let certificates = &mut change.state.certificates;
         // An administrator's certificate stays until an administrator replaces it.
-        let is_replaceable = |old: &KnownCertificate| {
-            old.origin == Origin::Authority || new.origin == Origin::Administrator
-        };
+        let is_replaceable =
+            |old: &KnownCertificate| old.origin == Origin::Authority || new.origin == Origin::Administrator;
         let stays = |old: &KnownCertificate| {
             let keeps = |name: &String| !is_replaceable(old) || !new.covers(name);
             now < old.until && old.names.iter().any(keeps)
         };
         if certificates.known.values().filter(|old| stays(old)).count() >= CERTIFICATES_MAX {
-            let reason =
-                format!("the cluster has {CERTIFICATES_MAX} certificates, which is the limit");
+            let reason = format!("the cluster has {CERTIFICATES_MAX} certificates, which is the limit");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
         certificates.known.retain(|_, old| stays(old));
@@ -125,14 +123,9 @@ impl LogCommand for RemoveCertificate {
         let certificates = &mut change.state.certificates;
         let before = certificates.known.len();
         let is_later = |one: &KnownCertificate| self.until.is_some_and(|until| until < one.until);
-        certificates
-            .known
-            .retain(|_, one| !one.names.contains(&self.name) || is_later(one));
+        certificates.known.retain(|_, one| !one.names.contains(&self.name) || is_later(one));
         if certificates.known.len() == before {
-            let reason = format!(
-                "there is no certificate for `{}`: `pm domain cert list` shows them",
-                self.name
-            );
+            let reason = format!("there is no certificate for `{}`: `pm domain cert list` shows them", self.name);
             return Err(RejectionCode::Invalid.with(reason));
         }
         certificates.generation = index;
@@ -149,9 +142,7 @@ impl LogCommand for RenewEarly {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let known = change.state.certificates.known.values_mut();
-        for certificate in
-            known.filter(|one| one.until == self.until && one.names.contains(&self.name))
-        {
+        for certificate in known.filter(|one| one.until == self.until && one.names.contains(&self.name)) {
             certificate.is_due_early |= certificate.origin == Origin::Authority;
         }
         Ok(Outcome::Done)

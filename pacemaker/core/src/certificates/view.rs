@@ -1,8 +1,6 @@
 //! Certificates and domains as the API shows them.
 
-use common::api::certificates::{
-    AuthorityView, CertificateView, CertificatesView, MissingCertificate,
-};
+use common::api::certificates::{AuthorityView, CertificateView, CertificatesView, MissingCertificate};
 use common::api::domains::{DomainSource, DomainView};
 use common::id::ApplicationId;
 use common::time::{Span, Timestamp};
@@ -14,26 +12,13 @@ impl State {
     /// All certificates, without their keys.
     pub fn certificates_view(&self, now: Timestamp) -> CertificatesView {
         let certificates = &self.certificates;
-        let mut known: Vec<CertificateView> = certificates
-            .known
-            .values()
-            .map(KnownCertificate::view)
-            .collect();
+        let mut known: Vec<CertificateView> = certificates.known.values().map(KnownCertificate::view).collect();
         known.sort_by_key(|one| one.until);
         CertificatesView {
-            authority: certificates
-                .authority
-                .as_ref()
-                .map(|authority| match authority {
-                    Authority::Acme(acme) => AuthorityView {
-                        directory: Some(acme.directory.clone()),
-                        certificate: None,
-                    },
-                    Authority::Own(own) => AuthorityView {
-                        directory: None,
-                        certificate: Some(own.certificate.clone()),
-                    },
-                }),
+            authority: certificates.authority.as_ref().map(|authority| match authority {
+                Authority::Acme(acme) => AuthorityView { directory: Some(acme.directory.clone()), certificate: None },
+                Authority::Own(own) => AuthorityView { directory: None, certificate: Some(own.certificate.clone()) },
+            }),
             certificates: known,
             missing: self.missing_certificates(now),
         }
@@ -45,8 +30,7 @@ impl State {
         let authority = certificates.authority.as_ref().map(Authority::name);
         let wanted = self.certified_hostnames();
         let failures = certificates.failures.iter();
-        let failures = failures
-            .filter(|(name, _)| wanted.contains(*name) || authority.as_ref() == Some(*name));
+        let failures = failures.filter(|(name, _)| wanted.contains(*name) || authority.as_ref() == Some(*name));
         let failed = failures.map(|(name, failure)| MissingCertificate {
             name: name.clone(),
             why: failure.why.clone(),
@@ -75,20 +59,14 @@ impl State {
         let wanted = self.certified_hostnames();
         let is_needed = |known: &KnownCertificate| wanted.iter().any(|name| known.covers(name));
         let used = self.certificates.in_use();
-        let expiring = used
-            .iter()
-            .filter(|(_, known)| known.is_overdue(now) && is_needed(known));
+        let expiring = used.iter().filter(|(_, known)| known.is_overdue(now) && is_needed(known));
         let sentences = expiring.map(|(names, known)| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            let mut failures = names
-                .iter()
-                .filter_map(|name| self.certificates.failures.get(*name));
+            let mut failures = names.iter().filter_map(|name| self.certificates.failures.get(*name));
             let next = match (failures.next(), known.origin) {
                 (Some(failure), _) => format!("there is no new one: {}", failure.why),
                 (None, Origin::Administrator) => "`pm domain cert add` adds a new one".to_owned(),
-                (None, Origin::Authority) => {
-                    "`pm domain cert authority` chooses who signs the next one".to_owned()
-                }
+                (None, Origin::Authority) => "`pm domain cert authority` chooses who signs the next one".to_owned(),
             };
             let (names, until) = (names.join(", "), known.until);
             let sentence = format!("The certificate of {names} expires at {until}, and {next}.");
@@ -134,10 +112,7 @@ impl State {
             instance_type: wanted.clone(),
             source: DomainSource::Added,
             certified_until: None,
-            failure: Some(format!(
-                "no instance type answers: release {} has no type `{wanted}`",
-                version.number
-            )),
+            failure: Some(format!("no instance type answers: release {} has no type `{wanted}`", version.number)),
             is_unanswered: true,
             redirect_to: application.redirect_of(name.as_str()),
         });
@@ -161,10 +136,6 @@ impl KnownCertificate {
 
     /// The certificate without its key.
     pub fn view(&self) -> CertificateView {
-        CertificateView {
-            names: self.names.clone(),
-            until: self.until,
-            is_renewed: self.origin == Origin::Authority,
-        }
+        CertificateView { names: self.names.clone(), until: self.until, is_renewed: self.origin == Origin::Authority }
     }
 }

@@ -26,10 +26,7 @@ impl LogCommand for SetDnsZone {
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let name = &self.name;
         Some(AuditMessage::cluster(match &self.zone {
-            Some(zone) => format!(
-                "set the DNS provider of `{name}` to {}",
-                zone.provider.name()
-            ),
+            Some(zone) => format!("set the DNS provider of `{name}` to {}", zone.provider.name()),
             None => format!("removed the DNS provider of `{name}`"),
         }))
     }
@@ -37,8 +34,7 @@ impl LogCommand for SetDnsZone {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (name, certificates) = (self.name.as_str(), &mut change.state.certificates);
         let Some(zone) = &self.zone else {
-            let reason =
-                format!("`{name}` has no DNS provider: `pm domain cert dns` lists the zones");
+            let reason = format!("`{name}` has no DNS provider: `pm domain cert dns` lists the zones");
             let removed = certificates.zones.remove(name).map(|_| Outcome::Done);
             return removed.ok_or_else(|| RejectionCode::Invalid.with(reason));
         };
@@ -50,9 +46,7 @@ impl LogCommand for SetDnsZone {
         // Wildcards in the zone need not wait for the end of their pauses.
         let suffix = format!(".{name}");
         let is_covered = |failed: &str| failed.starts_with("*.") && failed.ends_with(&suffix);
-        certificates
-            .failures
-            .retain(|failed, _| !is_covered(failed));
+        certificates.failures.retain(|failed, _| !is_covered(failed));
         Ok(Outcome::Done)
     }
 }
@@ -60,8 +54,7 @@ impl LogCommand for SetDnsZone {
 impl State {
     /// The innermost zone that contains a hostname or wildcard, with its name.
     pub fn dns_zone_of(&self, hostname: &str) -> Option<(&String, &DnsZone)> {
-        let mut parents =
-            std::iter::successors(Some(hostname), |name| Some(name.split_once('.')?.1));
+        let mut parents = std::iter::successors(Some(hostname), |name| Some(name.split_once('.')?.1));
         parents.find_map(|name| self.certificates.zones.get_key_value(name))
     }
 }

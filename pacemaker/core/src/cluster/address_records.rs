@@ -38,30 +38,14 @@ impl LogCommand for RecordAddressChange {
     const NEEDS: Option<Feature> = Some(Feature::PublicAddresses);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let AddressChange {
-            name,
-            address,
-            is_wanted,
-        } = &self.change;
+        let AddressChange { name, address, is_wanted } = &self.change;
         let verb = if *is_wanted { "added" } else { "removed" };
-        self.failure.is_none().then(|| {
-            AuditMessage::cluster(format!("{verb} the DNS record from {name} to {address}"))
-        })
+        self.failure.is_none().then(|| AuditMessage::cluster(format!("{verb} the DNS record from {name} to {address}")))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let AddressChange {
-            name,
-            address,
-            is_wanted,
-        } = &self.change;
-        if let Some(records) = change
-            .state
-            .network
-            .records
-            .as_mut()
-            .filter(|records| records.name == *name)
-        {
+        let AddressChange { name, address, is_wanted } = &self.change;
+        if let Some(records) = change.state.network.records.as_mut().filter(|records| records.name == *name) {
             records.failure = self.failure.as_deref().map(truncate_message);
             if self.failure.is_none() {
                 records.published.retain(|one| one != address);
@@ -77,59 +61,30 @@ impl State {
     pub(super) fn records_to_manage(&self) -> Result<AddressRecords, Rejection> {
         let name = format!("*.{}", self.cluster().unwrap_or_default().1);
         if self.dns_zone_of(&name).is_none() {
-            return Err(RejectionCode::Invalid.with(format!(
-                "`{name}` has no DNS provider: choose one with `pm domain cert dns`"
-            )));
+            return Err(RejectionCode::Invalid
+                .with(format!("`{name}` has no DNS provider: choose one with `pm domain cert dns`")));
         }
-        let known = self
-            .network
-            .records
-            .clone()
-            .filter(|records| records.name == name);
-        Ok(known.unwrap_or(AddressRecords {
-            name,
-            published: BTreeSet::new(),
-            failure: None,
-        }))
+        let known = self.network.records.clone().filter(|records| records.name == name);
+        Ok(known.unwrap_or(AddressRecords { name, published: BTreeSet::new(), failure: None }))
     }
 
     /// The next change of the records. The last address of a family is never removed while a
     /// router has it: a cluster that is cut off must not make its name vanish.
     pub fn due_address_change(&self) -> Option<AddressChange> {
-        let AddressRecords {
-            name, published, ..
-        } = self.network.records.as_ref()?;
+        let AddressRecords { name, published, .. } = self.network.records.as_ref()?;
         let routers = self.live_routers().filter(|router| !router.is_draining);
-        let mut wanted: BTreeSet<IpAddr> = routers
-            .flat_map(|router| router.node.visitor_addresses())
-            .copied()
-            .collect();
+        let mut wanted: BTreeSet<IpAddr> =
+            routers.flat_map(|router| router.node.visitor_addresses()).copied().collect();
         // A node that has just joined a public cluster may not have its public address yet.
-        if wanted
-            .union(published)
-            .any(|one| one.is_ipv4() && !is_private(*one))
-        {
+        if wanted.union(published).any(|one| one.is_ipv4() && !is_private(*one)) {
             wanted.retain(|one| !is_private(*one));
         }
         let is_replaced = |old: &&IpAddr| {
-            let is_gone = self
-                .nodes
-                .values()
-                .all(|one| !one.node.visitor_addresses().contains(old));
-            wanted
-                .intersection(published)
-                .any(|new| is_gone || new.is_ipv4() == old.is_ipv4())
+            let is_gone = self.nodes.values().all(|one| !one.node.visitor_addresses().contains(old));
+            wanted.intersection(published).any(|new| is_gone || new.is_ipv4() == old.is_ipv4())
         };
-        let address = *published
-            .difference(&wanted)
-            .filter(is_replaced)
-            .chain(wanted.difference(published))
-            .next()?;
-        Some(AddressChange {
-            name: name.clone(),
-            address,
-            is_wanted: wanted.contains(&address),
-        })
+        let address = *published.difference(&wanted).filter(is_replaced).chain(wanted.difference(published)).next()?;
+        Some(AddressChange { name: name.clone(), address, is_wanted: wanted.contains(&address) })
     }
 
     /// The failure of a change that is still due, as a sentence.

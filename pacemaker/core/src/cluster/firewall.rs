@@ -28,55 +28,28 @@ impl LogCommand for ChangeNetwork {
     const NEEDS: Option<Feature> = Some(Feature::Firewall);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let NetworkChange {
-            is_closed,
-            allow,
-            remove,
-            manages_records,
-            is_encrypted,
-        } = &self.change;
-        let networks = |verb, all: &[Network]| {
-            (!all.is_empty()).then(|| format!("{verb} {} in the firewall", network::list(all)))
-        };
+        let NetworkChange { is_closed, allow, remove, manages_records, is_encrypted } = &self.change;
+        let networks =
+            |verb, all: &[Network]| (!all.is_empty()).then(|| format!("{verb} {} in the firewall", network::list(all)));
         let parts = [
-            is_closed.map(|is_closed| {
-                format!(
-                    "{} the ports of instances",
-                    if is_closed { "closed" } else { "opened" }
-                )
-            }),
-            is_encrypted.map(|is_on| {
-                format!(
-                    "turned the encryption between machines {}",
-                    if is_on { "on" } else { "off" }
-                )
-            }),
+            is_closed
+                .map(|is_closed| format!("{} the ports of instances", if is_closed { "closed" } else { "opened" })),
+            is_encrypted
+                .map(|is_on| format!("turned the encryption between machines {}", if is_on { "on" } else { "off" })),
             networks("allowed", allow),
             networks("removed", remove),
-            manages_records.map(|is_on| {
-                format!(
-                    "turned managed address records {}",
-                    if is_on { "on" } else { "off" }
-                )
-            }),
+            manages_records.map(|is_on| format!("turned managed address records {}", if is_on { "on" } else { "off" })),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         (!parts.is_empty()).then(|| AuditMessage::cluster(parts.join(", ")))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let NetworkChange {
-            is_closed,
-            allow,
-            remove,
-            manages_records,
-            is_encrypted,
-        } = &self.change;
+        let NetworkChange { is_closed, allow, remove, manages_records, is_encrypted } = &self.change;
         let mut new = change.state.network.clone();
         if let Some(unknown) = remove.iter().find(|one| !new.allowed.contains(one)) {
-            return Err(RejectionCode::Invalid.with(format!(
-                "{unknown} is not among the allowed networks: `pm cluster firewall` lists them"
-            )));
+            return Err(RejectionCode::Invalid
+                .with(format!("{unknown} is not among the allowed networks: `pm cluster firewall` lists them")));
         }
         new.allowed.retain(|one| !remove.contains(one));
         for one in allow {
@@ -84,17 +57,15 @@ impl LogCommand for ChangeNetwork {
                 new.allowed.push(*one);
             }
             if new.allowed.len() > ALLOWED_MAX {
-                return Err(RejectionCode::LimitExceeded.with(format!(
-                    "the firewall allows at most {ALLOWED_MAX} networks"
-                )));
+                return Err(
+                    RejectionCode::LimitExceeded.with(format!("the firewall allows at most {ALLOWED_MAX} networks"))
+                );
             }
         }
         new.is_closed = is_closed.or(new.is_closed);
         new.is_encrypted = is_encrypted.or(new.is_encrypted);
         if let Some(is_on) = manages_records {
-            new.records = is_on
-                .then(|| change.state.records_to_manage())
-                .transpose()?;
+            new.records = is_on.then(|| change.state.records_to_manage()).transpose()?;
         }
         // Hearts must hear of it if the ports are closed before or after.
         change.renew_firewalls();
@@ -130,12 +101,7 @@ impl State {
 
     /// The networks that may reach the instances of a node without its tunnel; empty if all may.
     pub(crate) fn admitted_networks(&self, node: NodeId) -> Vec<Network> {
-        let has_tunnel = self.is_encrypted()
-            && self
-                .network
-                .tunnels
-                .get(&node)
-                .is_some_and(|one| one.ports.is_some());
+        let has_tunnel = self.is_encrypted() && self.network.tunnels.get(&node).is_some_and(|one| one.ports.is_some());
         self.networks_with(|other| other == node || !has_tunnel || !self.is_encrypting(other))
     }
 
@@ -145,15 +111,9 @@ impl State {
         if !self.has_closed_ports() {
             return Vec::new();
         }
-        let nodes = self
-            .nodes
-            .values()
-            .filter(|record| is_admitted(record.node.id));
+        let nodes = self.nodes.values().filter(|record| is_admitted(record.node.id));
         let addresses = nodes.flat_map(|record| record.node.description.peer_addresses());
-        addresses
-            .map(Network::from)
-            .chain(self.network.allowed.iter().copied())
-            .collect()
+        addresses.map(Network::from).chain(self.network.allowed.iter().copied()).collect()
     }
 
     /// The firewall and the address records, with their problems.
@@ -166,11 +126,7 @@ impl State {
             pending_nodes: self.pending_tunnels(),
             is_closed: self.has_closed_ports(),
             allowed: self.network.allowed.clone(),
-            managed_name: self
-                .network
-                .records
-                .as_ref()
-                .map(|records| records.name.clone()),
+            managed_name: self.network.records.as_ref().map(|records| records.name.clone()),
             problems,
             failures: self.firewall_failures(reports),
         }
@@ -180,10 +136,7 @@ impl State {
     fn open_ports(&self, reports: &NodeReports) -> Vec<String> {
         let nodes = self.nodes.values().map(|record| &record.node);
         let mut exposed = nodes.filter(|node| !node.description.address.is_loopback());
-        if self.network.is_closed.is_none()
-            && self.supports(Feature::Firewall)
-            && exposed.next().is_some()
-        {
+        if self.network.is_closed.is_none() && self.supports(Feature::Firewall) && exposed.next().is_some() {
             return vec!["The ports of instances and databases are open to everyone who reaches the machines, past the passwords at the routers. `pm cluster firewall close` admits only the nodes; if another firewall does that, `pm cluster firewall open` ends this message.".to_owned()];
         }
         let failures = self.firewall_failures(reports).into_iter();
@@ -198,8 +151,7 @@ impl State {
     /// The nodes that should have closed their ports, each with the reason why it has not.
     fn firewall_failures(&self, reports: &NodeReports) -> BTreeMap<NodeId, String> {
         let nodes = self.nodes.values().map(|record| &record.node);
-        let closed =
-            nodes.filter(|node| self.has_closed_ports() && !node.description.address.is_loopback());
+        let closed = nodes.filter(|node| self.has_closed_ports() && !node.description.address.is_loopback());
         let failures = closed.filter_map(|node| {
             let report = &reports.hearts.get(&node.id)?.report;
             let reason = if report.protocol.supports(Feature::Firewall) {

@@ -57,12 +57,11 @@ impl LogCommand for InitializeCluster {
         let is_hostname = HostPattern::parse(hostname).is_ok_and(|name| !name.is_wildcard());
         if !is_hostname {
             return Err(RejectionCode::Invalid.with(format!(
-                    "`{hostname}` cannot be the cluster's hostname: use DNS labels in lower case, joined by dots"
-                ),
-            ));
+                "`{hostname}` cannot be the cluster's hostname: use DNS labels in lower case, joined by dots"
+            )));
         }
-        let stub = WorkspaceStub::parse(DEFAULT_WORKSPACE)
-            .map_err(|error| RejectionCode::Invalid.with(error.to_string()))?;
+        let stub =
+            WorkspaceStub::parse(DEFAULT_WORKSPACE).map_err(|error| RejectionCode::Invalid.with(error.to_string()))?;
         let join_tokens = change.first_join_tokens(&self.join_tokens)?;
         if let Some(founder) = &self.founder {
             check_description(founder)?;

@@ -22,10 +22,7 @@ pub struct NewerTools<'a>(BTreeMap<[&'a str; 3], &'a String>);
 impl<'a> NewerTools<'a> {
     /// Collects the findings of all nodes.
     pub fn of(reports: &'a NodeReports) -> Self {
-        let tools = reports
-            .hearts
-            .values()
-            .flat_map(|heart| &heart.report.newer_tools);
+        let tools = reports.hearts.values().flat_map(|heart| &heart.report.newer_tools);
         let entries = tools.map(|tool| ([&*tool.name, &*tool.wanted, &*tool.version], &tool.newer));
         Self(entries.collect())
     }
@@ -48,8 +45,7 @@ impl State {
         }
         let newer = NewerTools::of(reports);
         for application in self.applications.values() {
-            let (Some(version), None) = (application.current_version(), &application.stopped)
-            else {
+            let (Some(version), None) = (application.current_version(), &application.stopped) else {
                 continue;
             };
             rows.extend(self.outdated_recipe(application, now));
@@ -66,8 +62,7 @@ impl State {
 
     /// Notes whether a tool has ended, and for a managed server, the command that upgrades it.
     pub fn assess_tool(&self, id: ApplicationId, used: &mut ToolView, now: Timestamp) {
-        let Some((tool, application)) = Tool::find(&used.name).zip(self.applications.get(&id))
-        else {
+        let Some((tool, application)) = Tool::find(&used.name).zip(self.applications.get(&id)) else {
             return;
         };
         used.has_ended = tool.has_ended(&range::numbers(&used.version), now);
@@ -135,11 +130,8 @@ impl State {
     fn outdated_system(&self, node: &Node, system: &SystemUpdates) -> Vec<Outdated> {
         let address = node.visitor_addresses().first();
         let address = address.unwrap_or(&node.description.address);
-        let update = if system.uses_dnf {
-            "dnf upgrade --security"
-        } else {
-            "apt-get update; apt-get upgrade --with-new-pkgs"
-        };
+        let update =
+            if system.uses_dnf { "dnf upgrade --security" } else { "apt-get update; apt-get upgrade --with-new-pkgs" };
         let packages = match system.packages {
             Some(0) => None,
             Some(1) => Some("1 package has a security update".to_owned()),
@@ -155,10 +147,8 @@ impl State {
         };
         let command = format!("ssh -t root@{address} '{update}'");
         let packages = packages.map(|reason| row(OutdatedKind::System, reason, command));
-        let reboot = system
-            .reboot
-            .clone()
-            .map(|reason| row(OutdatedKind::Reboot, reason, "pm cluster reboot".to_owned()));
+        let reboot =
+            system.reboot.clone().map(|reason| row(OutdatedKind::Reboot, reason, "pm cluster reboot".to_owned()));
         packages.into_iter().chain(reboot).collect()
     }
 }

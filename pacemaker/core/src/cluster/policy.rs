@@ -34,34 +34,16 @@ pub struct ChangeWorkspace {
 
 impl LogCommand for ChangeWorkspace {
     fn needs(&self) -> Option<Feature> {
-        Some(if self.change.secrets.is_empty() {
-            Feature::WorkspacePolicies
-        } else {
-            Feature::WorkspaceSecrets
-        })
+        Some(if self.change.secrets.is_empty() { Feature::WorkspacePolicies } else { Feature::WorkspaceSecrets })
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let WorkspaceChange {
-            tags,
-            variables,
-            policy,
-            secrets,
-        } = &self.change;
+        let WorkspaceChange { tags, variables, policy, secrets } = &self.change;
         let tags = tags.keys().map(|name| format!("the tag `{name}`"));
-        let variables = variables
-            .keys()
-            .chain(secrets.keys())
-            .map(|name| format!("`{name}`"));
-        let all: Vec<String> = tags
-            .chain(variables)
-            .chain(policy.as_ref().map(|_| "the policy".to_owned()))
-            .collect();
+        let variables = variables.keys().chain(secrets.keys()).map(|name| format!("`{name}`"));
+        let all: Vec<String> = tags.chain(variables).chain(policy.as_ref().map(|_| "the policy".to_owned())).collect();
         let text = format!("changed {}", all.join(", "));
-        Some(AuditMessage::new(
-            state.workspace_scope(&self.workspace)?,
-            text,
-        ))
+        Some(AuditMessage::new(state.workspace_scope(&self.workspace)?, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -73,19 +55,15 @@ impl LogCommand for ChangeWorkspace {
         let secrets = self.secrets_after(change.state, &mut workspace)?;
         check(&workspace, change.state.protocol)?;
         if self.change.tags.contains_key(PREVIEW_OF) {
-            let reason = format!(
-                "the tag `{PREVIEW_OF}` marks workspaces that the cluster deletes, and cannot be changed"
-            );
+            let reason =
+                format!("the tag `{PREVIEW_OF}` marks workspaces that the cluster deletes, and cannot be changed");
             return Err(RejectionCode::Invalid.with(reason));
         }
         if workspace.policy.expiry != before.policy.expiry {
             change.withdraw_expiries(workspace.id);
         }
         change.state.workspace_secrets.insert(workspace.id, secrets);
-        change
-            .state
-            .workspace_secrets
-            .retain(|_, secrets| !secrets.is_empty());
+        change.state.workspace_secrets.retain(|_, secrets| !secrets.is_empty());
         change.state.workspaces.insert(workspace.id, workspace);
         Ok(Outcome::Done)
     }
@@ -98,36 +76,25 @@ impl ChangeWorkspace {
         state: &State,
         workspace: &mut Workspace,
     ) -> Result<BTreeMap<VariableName, Sealed>, Rejection> {
-        let WorkspaceChange {
-            variables, secrets, ..
-        } = &self.change;
-        let revealing = variables.iter().find(|(name, value)| {
-            value
-                .as_ref()
-                .is_some_and(|value| reveals_secret(name.as_str(), value))
-        });
+        let WorkspaceChange { variables, secrets, .. } = &self.change;
+        let revealing = variables
+            .iter()
+            .find(|(name, value)| value.as_ref().is_some_and(|value| reveals_secret(name.as_str(), value)));
         if let Some((name, _)) = revealing.filter(|_| state.supports(Feature::WorkspaceSecrets)) {
             return Err(RejectionCode::Invalid.with(visible_secret(name)));
         }
-        let mut all = state
-            .workspace_secrets
-            .get(&workspace.id)
-            .cloned()
-            .unwrap_or_default();
+        let mut all = state.workspace_secrets.get(&workspace.id).cloned().unwrap_or_default();
         all.retain(|name, _| !variables.contains_key(name) && !secrets.contains_key(name));
-        all.extend(secrets.iter().filter_map(|(name, value)| {
-            Some((name.clone(), Sealed(value.as_ref()?.reveal().to_owned())))
-        }));
-        crate::records::settings::check_settings(&Settings {
-            all: all
+        all.extend(
+            secrets
                 .iter()
-                .map(|(name, sealed)| (name.clone(), Value::Secret(sealed.clone())))
-                .collect(),
+                .filter_map(|(name, value)| Some((name.clone(), Sealed(value.as_ref()?.reveal().to_owned())))),
+        );
+        crate::records::settings::check_settings(&Settings {
+            all: all.iter().map(|(name, sealed)| (name.clone(), Value::Secret(sealed.clone()))).collect(),
             types: BTreeMap::new(),
         })?;
-        workspace
-            .variables
-            .retain(|name, _| !all.contains_key(name));
+        workspace.variables.retain(|name, _| !all.contains_key(name));
         workspace.secrets = all.keys().cloned().collect();
         Ok(all)
     }
@@ -148,30 +115,16 @@ fn edit<K: Clone + Ord, V: Clone>(all: &mut BTreeMap<K, V>, changes: &BTreeMap<K
     }
 }
 
-fn check(
-    Workspace {
-        tags,
-        variables,
-        policy,
-        ..
-    }: &Workspace,
-    protocol: ProtocolVersion,
-) -> Result<(), Rejection> {
+fn check(Workspace { tags, variables, policy, .. }: &Workspace, protocol: ProtocolVersion) -> Result<(), Rejection> {
     check_tags("a workspace", tags)?;
     check_tags("the nodes of a workspace", &policy.node_tags)?;
-    let bytes = variables
-        .values()
-        .map(String::len)
-        .fold(0, usize::saturating_add);
+    let bytes = variables.values().map(String::len).fold(0, usize::saturating_add);
     let reason = if let Some((name, _)) = variables.iter().find(|(name, value)| {
-        is_secret_name(name.as_str())
-            && (!protocol.supports(Feature::WorkspaceSecrets) || !has_reference(value))
+        is_secret_name(name.as_str()) && (!protocol.supports(Feature::WorkspaceSecrets) || !has_reference(value))
     }) {
         visible_secret(name)
     } else if variables.len() > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
-        format!(
-            "a workspace can have at most {SETTINGS_MAX} variables, with {VALUES_MAX_BYTES} bytes"
-        )
+        format!("a workspace can have at most {SETTINGS_MAX} variables, with {VALUES_MAX_BYTES} bytes")
     } else if variables.values().any(|value| value.contains('\0')) {
         "a variable cannot contain a null character".to_owned()
     } else if policy.sleep.is_some_and(|sleep| sleep < SLEEP_MIN) {
@@ -186,52 +139,31 @@ fn check(
 
 impl State {
     /// A version with what its workspace adds.
-    pub(crate) fn with_workspace(
-        &self,
-        application: &Application,
-        spec: &VersionSpec,
-    ) -> Box<VersionSpec> {
+    pub(crate) fn with_workspace(&self, application: &Application, spec: &VersionSpec) -> Box<VersionSpec> {
         let mut spec = Box::new(spec.clone());
-        let Some(Workspace {
-            variables, policy, ..
-        }) = self.home_workspace(application)
-        else {
+        let Some(Workspace { variables, policy, .. }) = self.home_workspace(application) else {
             return spec;
         };
         // A variable of the manifest would keep a service from setting any of its own.
         let kinds: Vec<_> = spec
             .services
             .iter()
-            .map(|one| {
-                self.kind_of(application.id, one)
-                    .unwrap_or_else(|| one.plugin.clone())
-            })
+            .map(|one| self.kind_of(application.id, one).unwrap_or_else(|| one.plugin.clone()))
             .collect();
-        let is_of_service = |name: &str| {
-            kinds
-                .iter()
-                .any(|kind| default_variables(kind.as_str()).any(|usual| usual == name))
-        };
+        let is_of_service =
+            |name: &str| kinds.iter().any(|kind| default_variables(kind.as_str()).any(|usual| usual == name));
         let variables = || {
-            let all = variables
-                .iter()
-                .filter(|(name, _)| application.serves.is_none() && !is_of_service(name.as_str()));
+            let all =
+                variables.iter().filter(|(name, _)| application.serves.is_none() && !is_of_service(name.as_str()));
             all.map(|(name, value)| (name.to_string(), value.clone()))
         };
-        spec.prepare
-            .iter_mut()
-            .for_each(|prepare| prepare.env.extend(variables()));
-        spec.release
-            .iter_mut()
-            .for_each(|release| release.env.extend(variables()));
+        spec.prepare.iter_mut().for_each(|prepare| prepare.env.extend(variables()));
+        spec.release.iter_mut().for_each(|release| release.env.extend(variables()));
         for instance_type in &mut spec.instance_types {
             instance_type.env.extend(variables());
             // An application must stay with its files.
             if application.data_node.is_none() || !application.may_have_written() {
-                instance_type
-                    .placement
-                    .tags
-                    .extend(policy.node_tags.clone());
+                instance_type.placement.tags.extend(policy.node_tags.clone());
             }
             if instance_type.is_public() || instance_type.static_files.is_some() {
                 instance_type.sleep = instance_type.sleep.into_iter().chain(policy.sleep).min();
@@ -246,17 +178,10 @@ impl State {
         application: &Application,
         spec: &VersionSpec,
     ) -> BTreeMap<VariableName, Sealed> {
-        let all = self
-            .workspace_secrets
-            .get(&self.home_of(application.workspace));
-        let mut all = all
-            .filter(|_| application.serves.is_none())
-            .cloned()
-            .unwrap_or_default();
+        let all = self.workspace_secrets.get(&self.home_of(application.workspace));
+        let mut all = all.filter(|_| application.serves.is_none()).cloned().unwrap_or_default();
         for service in &spec.services {
-            let kind = self
-                .kind_of(application.id, service)
-                .unwrap_or_else(|| service.plugin.clone());
+            let kind = self.kind_of(application.id, service).unwrap_or_else(|| service.plugin.clone());
             all.retain(|name, _| {
                 !service.env.contains_key(name.as_str())
                     && default_variables(kind.as_str()).all(|usual| usual != name.as_str())

@@ -35,8 +35,7 @@ impl LogCommand for AdoptProtocol {
                 change.renew_firewalls();
             }
             // The new rules may change the goals of their instances.
-            let applications: Vec<ApplicationId> =
-                change.state.applications.keys().copied().collect();
+            let applications: Vec<ApplicationId> = change.state.applications.keys().copied().collect();
             for application in applications {
                 change.application(application);
             }

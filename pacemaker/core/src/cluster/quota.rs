@@ -34,19 +34,14 @@ impl LogCommand for LimitWorkspace {
         let scope = state.workspace_scope(&self.workspace)?;
         let before = state.workspace_by_stub(&self.workspace);
         let before = before.map(|workspace| workspace.limits).unwrap_or_default();
-        let text = format!(
-            "changed its limits from {} to {}",
-            describe_limits(before),
-            describe_limits(self.limits)
-        );
+        let text = format!("changed its limits from {} to {}", describe_limits(before), describe_limits(self.limits));
         Some(AuditMessage::new(scope, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let mut workspaces = change.state.workspaces.values_mut();
         let Some(workspace) = workspaces.find(|one| one.stub == self.workspace) else {
-            return Err(RejectionCode::WorkspaceNotFound
-                .with(format!("there is no workspace `{}`", self.workspace)));
+            return Err(RejectionCode::WorkspaceNotFound.with(format!("there is no workspace `{}`", self.workspace)));
         };
         workspace.limits = self.limits;
         Ok(Outcome::Done)
@@ -104,12 +99,9 @@ impl State {
 
     fn usage(&self, workspace: WorkspaceId, excluded: Option<ApplicationId>) -> Usage {
         let applications = self.applications.values();
-        let counted = applications.filter(|application| {
-            application.workspace == workspace && Some(application.id) != excluded
-        });
-        counted.fold(Usage::default(), |sum, application| {
-            sum.plus(self.usage_of(application))
-        })
+        let counted =
+            applications.filter(|application| application.workspace == workspace && Some(application.id) != excluded);
+        counted.fold(Usage::default(), |sum, application| sum.plus(self.usage_of(application)))
     }
 
     fn usage_of(&self, application: &Application) -> Usage {
@@ -124,21 +116,14 @@ impl State {
         let job = &self.jobs.get(&application.job?)?.job;
         let version = application.versions.get(&job.version_number)?;
         let mut steps = job.steps.iter();
-        let is_starting = matches!(
-            job.kind,
-            JobKind::Deploy | JobKind::Promote | JobKind::Rollback | JobKind::Start
-        );
+        let is_starting = matches!(job.kind, JobKind::Deploy | JobKind::Promote | JobKind::Rollback | JobKind::Start);
         let takes_over = steps.any(|step| step.name == StepName::Promote);
         is_starting.then_some((version, takes_over))
     }
 
     /// The usage of the current version, or of its successor if that is larger, and the usage of other running
     /// versions. Leaves out the version `excluded`.
-    fn split_usage(
-        &self,
-        application: &Application,
-        excluded: Option<VersionNumber>,
-    ) -> (Usage, Usage) {
+    fn split_usage(&self, application: &Application, excluded: Option<VersionNumber>) -> (Usage, Usage) {
         let incoming = self.incoming_version(application);
         let mut main = Usage::default();
         let mut extra = Usage::default();
@@ -147,8 +132,7 @@ impl State {
             let usage = Usage::of(version);
             let is_incoming = incoming.filter(|(incoming, _)| incoming.number == version.number);
             let takes_over = is_incoming.is_some_and(|(_, takes_over)| takes_over);
-            let runs =
-                version.goal == VersionGoal::Running && !application.is_standing_by(version.number);
+            let runs = version.goal == VersionGoal::Running && !application.is_standing_by(version.number);
             if application.current == Some(version.number) || takes_over {
                 main = main.larger(usage);
             } else if is_incoming.is_some() || runs {
@@ -196,12 +180,9 @@ impl State {
         let of = |usage: Usage| [usage.instances, usage.memory, usage.services];
         let limit = [limits.instances, limits.memory, limits.services];
         let amounts = of(others).into_iter().zip(of(before)).zip(of(requested));
-        for ((resource, limit), ((others, before), requested)) in
-            RESOURCES.into_iter().zip(limit).zip(amounts)
-        {
+        for ((resource, limit), ((others, before), requested)) in RESOURCES.into_iter().zip(limit).zip(amounts) {
             // Existing usage that does not grow is allowed.
-            let is_exceeded =
-                |limit: &u64| requested > before && others.saturating_add(requested) > *limit;
+            let is_exceeded = |limit: &u64| requested > before && others.saturating_add(requested) > *limit;
             let Some(limit) = limit.filter(is_exceeded) else {
                 continue;
             };
@@ -233,19 +214,14 @@ fn services_of(application: &Application, incoming: Option<(&Version, bool)>) ->
     let versions = application.current_version().into_iter();
     let versions = versions.chain(incoming.map(|(version, _)| version));
     let requested = versions.flat_map(|version| &version.spec.services);
-    let names: BTreeSet<&str> = existing
-        .chain(requested)
-        .map(|service| service.name.as_str())
-        .collect();
+    let names: BTreeSet<&str> = existing.chain(requested).map(|service| service.name.as_str()).collect();
     u64::try_from(names.len()).unwrap_or(u64::MAX)
 }
 
 fn describe_limits(limits: WorkspaceLimits) -> String {
     let all = [
         limits.instances.map(|count| format!("{count} instances")),
-        limits
-            .memory
-            .map(|bytes| format!("{} of memory", ByteSize(bytes))),
+        limits.memory.map(|bytes| format!("{} of memory", ByteSize(bytes))),
         limits.services.map(|count| format!("{count} services")),
     ];
     let all: Vec<String> = all.into_iter().flatten().collect();

@@ -81,24 +81,12 @@ impl State {
 
 impl Counters {
     fn skip_ahead(&mut self, elapsed: Span) {
-        let Self {
-            workspace,
-            node,
-            application,
-            version,
-            instance,
-            job,
-            cron_run,
-        } = self;
+        let Self { workspace, node, application, version, instance, job, cron_run } = self;
         for counter in [workspace, node, application] {
-            *counter = counter
-                .saturating_add(SMALL_GAP)
-                .saturating_add(elapsed.0 / MINUTE);
+            *counter = counter.saturating_add(SMALL_GAP).saturating_add(elapsed.0 / MINUTE);
         }
         for busy_counter in [version, instance, job, cron_run] {
-            *busy_counter = busy_counter
-                .saturating_add(LARGE_GAP)
-                .saturating_add(elapsed.0);
+            *busy_counter = busy_counter.saturating_add(LARGE_GAP).saturating_add(elapsed.0);
         }
     }
 }

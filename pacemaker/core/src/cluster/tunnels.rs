@@ -29,11 +29,7 @@ pub struct ReportTunnel {
 
 impl LogCommand for ReportTunnel {
     fn needs(&self) -> Option<Feature> {
-        Some(if self.status.addresses.is_empty() {
-            Feature::Tunnels
-        } else {
-            Feature::Isolation
-        })
+        Some(if self.status.addresses.is_empty() { Feature::Tunnels } else { Feature::Isolation })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -43,12 +39,7 @@ impl LogCommand for ReportTunnel {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let Self { node, status } = self;
         if change.state.is_node(*node) {
-            let before = change
-                .state
-                .network
-                .tunnels
-                .insert(*node, status.clone())
-                .unwrap_or_default();
+            let before = change.state.network.tunnels.insert(*node, status.clone()).unwrap_or_default();
             if before.ports != status.ports || before.is_encrypting != status.is_encrypting {
                 change.renew_firewalls();
             } else if before.addresses != status.addresses {
@@ -62,26 +53,18 @@ impl LogCommand for ReportTunnel {
 impl State {
     /// The generation of the mesh; none until all pacemakers support tunnels.
     pub fn mesh_generation(&self) -> Option<Generation> {
-        self.supports(Feature::Tunnels)
-            .then(|| self.network.generation.max(Generation(1)))
+        self.supports(Feature::Tunnels).then(|| self.network.generation.max(Generation(1)))
     }
 
     /// All nodes with their tunnels.
     pub fn mesh(&self) -> Option<Mesh> {
         let nodes = self.nodes.iter().map(|(id, record)| {
             let ports = self.tunnel_of(*id).and_then(|tunnel| tunnel.ports.clone());
-            (
-                *id,
-                MeshNode {
-                    address: record.node.description.address,
-                    ports,
-                },
-            )
+            (*id, MeshNode { address: record.node.description.address, ports })
         });
         Some(Mesh {
             generation: self.mesh_generation()?,
-            is_encrypted: self.is_encrypted()
-                || self.network.tunnels.values().any(|one| one.is_encrypting),
+            is_encrypted: self.is_encrypted() || self.network.tunnels.values().any(|one| one.is_encrypting),
             wants_encryption: self.is_encrypted(),
             nodes: nodes.collect(),
             admitted: self.networks_with(|_| true),
@@ -95,14 +78,12 @@ impl State {
 
     /// True if the instance at an address of a node has connections from before the encryption.
     pub fn has_plain_connections(&self, node: NodeId, address: SocketAddr) -> bool {
-        self.tunnel_of(node)
-            .is_some_and(|tunnel| tunnel.plain_ports.contains(&address.port()))
+        self.tunnel_of(node).is_some_and(|tunnel| tunnel.plain_ports.contains(&address.port()))
     }
 
     /// True if all new connections of a node are encrypted.
     pub fn is_encrypting(&self, node: NodeId) -> bool {
-        self.tunnel_of(node)
-            .is_some_and(|tunnel| tunnel.is_encrypting)
+        self.tunnel_of(node).is_some_and(|tunnel| tunnel.is_encrypting)
     }
 
     pub(super) fn is_encrypted(&self) -> bool {
@@ -111,9 +92,7 @@ impl State {
 
     /// The nodes that need a tunnel: none unless there are several machines.
     fn tunnel_nodes(&self) -> impl Iterator<Item = &NodeRecord> {
-        self.nodes
-            .values()
-            .filter(|record| self.nodes.len() > 1 && !record.node.description.address.is_loopback())
+        self.nodes.values().filter(|record| self.nodes.len() > 1 && !record.node.description.address.is_loopback())
     }
 
     /// The names of the nodes that have neither followed the setting nor reported a failure.
@@ -121,10 +100,7 @@ impl State {
         let nodes = self.tunnel_nodes().map(|record| record.node.id);
         nodes
             .filter(|node| self.is_encrypting(*node) != self.is_encrypted())
-            .filter(|node| {
-                self.tunnel_of(*node)
-                    .is_none_or(|one| one.failure.is_none())
-            })
+            .filter(|node| self.tunnel_of(*node).is_none_or(|one| one.failure.is_none()))
             .map(|node| self.describe_node(node))
             .collect()
     }
@@ -145,35 +121,27 @@ impl State {
         let Some(tunnel) = self.tunnel_of(id) else {
             let protocol = reports.hearts.get(&id)?.report.protocol;
             let is_old = !protocol.supports(Feature::Tunnels);
-            return is_old.then(|| {
-                format!("The pm of {name} is too old to encrypt traffic: run `pm cluster upgrade`.")
-            });
+            return is_old
+                .then(|| format!("The pm of {name} is too old to encrypt traffic: run `pm cluster upgrade`."));
         };
         if let Some(reason) = &tunnel.failure {
             return Some(format!("Not all traffic of {name} is encrypted: {reason}."));
         }
         let instances = self.instances_of_node(record);
-        let connected = instances.filter(|one| {
-            one.seen
-                .port
-                .is_some_and(|port| tunnel.plain_ports.contains(&port))
-        });
-        let commands: BTreeSet<String> = connected
-            .filter_map(|one| self.restart_command(one.application))
-            .collect();
-        (!commands.is_empty()).then(|| format!(
-            "Some connections to {name} are older than the encryption. To replace them, run {}.",
-            Vec::from_iter(commands).join(" and ")
-        ))
+        let connected = instances.filter(|one| one.seen.port.is_some_and(|port| tunnel.plain_ports.contains(&port)));
+        let commands: BTreeSet<String> = connected.filter_map(|one| self.restart_command(one.application)).collect();
+        (!commands.is_empty()).then(|| {
+            format!(
+                "Some connections to {name} are older than the encryption. To replace them, run {}.",
+                Vec::from_iter(commands).join(" and ")
+            )
+        })
     }
 
     /// The command that restarts an application, or the owner of a managed server.
     fn restart_command(&self, id: ApplicationId) -> Option<String> {
         let owner = self.applications.get(&self.owner_or_self(id))?;
         let workspace = &self.workspaces.get(&owner.workspace)?.stub;
-        Some(format!(
-            "`pm restart {} --workspace {workspace}`",
-            owner.name
-        ))
+        Some(format!("`pm restart {} --workspace {workspace}`", owner.name))
     }
 }

@@ -68,14 +68,8 @@ impl State {
     /// The start of the first hour that is not recorded; none while nothing has been deployed.
     pub fn unrecorded_since(&self, now: Timestamp) -> Option<Timestamp> {
         let first = || {
-            let versions = self
-                .applications
-                .values()
-                .filter_map(|one| one.versions.values().next());
-            let start = versions
-                .map(|version| version.created)
-                .min()?
-                .max(now.before(INITIAL_LOOKBACK));
+            let versions = self.applications.values().filter_map(|one| one.versions.values().next());
+            let start = versions.map(|version| version.created).min()?.max(now.before(INITIAL_LOOKBACK));
             Some(start.before(Span(start.0.checked_rem(HOUR.0)?)))
         };
         self.usage.until.or_else(first)
@@ -89,9 +83,7 @@ impl State {
             None => Scope::Cluster,
         };
         let records = self.month_with(month, unrecorded).into_iter();
-        records
-            .map(|(id, record)| (scope(id, record.workspace), record.usage))
-            .collect()
+        records.map(|(id, record)| (scope(id, record.workspace), record.usage)).collect()
     }
 
     /// The records of a month with more amounts. A managed server counts for its application.
@@ -99,18 +91,10 @@ impl State {
         let mut records = self.usage.months.get(month).cloned().unwrap_or_default();
         for (id, amount) in amounts {
             let id = self.owner_or_self(*id);
-            if let Some((application, (name, stub))) =
-                self.applications.get(&id).zip(self.application_name(id))
-            {
-                let usage = ApplicationUsage {
-                    workspace: stub.clone(),
-                    name: name.clone(),
-                    used: Consumption::default(),
-                };
-                let record = records.entry(id).or_insert(UsageRecord {
-                    workspace: application.workspace,
-                    usage,
-                });
+            if let Some((application, (name, stub))) = self.applications.get(&id).zip(self.application_name(id)) {
+                let usage =
+                    ApplicationUsage { workspace: stub.clone(), name: name.clone(), used: Consumption::default() };
+                let record = records.entry(id).or_insert(UsageRecord { workspace: application.workspace, usage });
                 record.usage.used.add(*amount);
             }
         }

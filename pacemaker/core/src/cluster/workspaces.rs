@@ -43,19 +43,14 @@ impl LogCommand for CreateWorkspace {
             if existing.name == *name && existing.tags == *tags {
                 return Ok(Outcome::Workspace(existing.id));
             }
-            return Err(RejectionCode::WorkspaceExists.with(format!(
-                "the stub `{stub}` belongs to the workspace `{}`: choose another",
-                existing.name
-            )));
+            return Err(RejectionCode::WorkspaceExists
+                .with(format!("the stub `{stub}` belongs to the workspace `{}`: choose another", existing.name)));
         }
         if change.state.workspaces.len() >= WORKSPACES_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "the cluster has {WORKSPACES_MAX} workspaces, which is the limit"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("the cluster has {WORKSPACES_MAX} workspaces, which is the limit")));
         }
-        Ok(Outcome::Workspace(
-            change.insert_workspace(name, stub, tags),
-        ))
+        Ok(Outcome::Workspace(change.insert_workspace(name, stub, tags)))
     }
 }
 
@@ -77,9 +72,7 @@ impl LogCommand for DeleteWorkspace {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let stub = &self.workspace;
         let Some(workspace) = change.state.workspace_by_stub(stub) else {
-            return Err(
-                RejectionCode::WorkspaceNotFound.with(format!("there is no workspace `{stub}`"))
-            );
+            return Err(RejectionCode::WorkspaceNotFound.with(format!("there is no workspace `{stub}`")));
         };
         let id = workspace.id;
         let applications = change.state.applications.values();
@@ -101,9 +94,8 @@ impl LogCommand for DeleteWorkspace {
 impl State {
     pub(crate) fn find_workspace(&self, stub: &WorkspaceStub) -> Result<&Workspace, Rejection> {
         self.workspace_by_stub(stub).ok_or_else(|| {
-            RejectionCode::WorkspaceNotFound.with(format!(
-                "there is no workspace `{stub}`: `pm workspace create {stub}` creates it"
-            ))
+            RejectionCode::WorkspaceNotFound
+                .with(format!("there is no workspace `{stub}`: `pm workspace create {stub}` creates it"))
         })
     }
 }

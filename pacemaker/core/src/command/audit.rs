@@ -19,18 +19,8 @@ pub(crate) struct DraftChange {
 
 impl State {
     /// Prepares the entry of a command, if users request it. What the command deletes still has names now.
-    pub(crate) fn draft_change(
-        &self,
-        command: &Command,
-        by: &Author,
-        ctx: &ApplyContext,
-    ) -> Option<DraftChange> {
-        let AuditMessage {
-            scope,
-            text,
-            is_private,
-            creates,
-        } = command.rules().audit(self)?;
+    pub(crate) fn draft_change(&self, command: &Command, by: &Author, ctx: &ApplyContext) -> Option<DraftChange> {
+        let AuditMessage { scope, text, is_private, creates } = command.rules().audit(self)?;
         let (workspace, application) = self.scope_names(scope);
         let change = Change {
             index: ctx.index,
@@ -47,22 +37,10 @@ impl State {
     }
 
     /// Adds the entry of a command that has been applied.
-    pub(crate) fn record_change(
-        &mut self,
-        draft: DraftChange,
-        command: &Command,
-        outcome: &Outcome,
-    ) {
-        let DraftChange {
-            mut change,
-            creates,
-        } = draft;
+    pub(crate) fn record_change(&mut self, draft: DraftChange, command: &Command, outcome: &Outcome) {
+        let DraftChange { mut change, creates } = draft;
         if let Some(deploy) = command.release()
-            && let Outcome::Job {
-                application,
-                version,
-                ..
-            } = outcome
+            && let Outcome::Job { application, version, .. } = outcome
         {
             // A new application has no ID before this.
             change.place = Scope::Application(*application);

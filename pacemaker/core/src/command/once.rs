@@ -83,22 +83,15 @@ impl Command {
         if let Self::KeepCertificate(keep) = &mut command {
             keep.at = Timestamp::default();
         }
-        let bytes = serde_json::to_vec(&command).map_err(|error| {
-            RejectionCode::Invalid.with(format!("the request cannot be written as JSON ({error})"))
-        })?;
+        let bytes = serde_json::to_vec(&command)
+            .map_err(|error| RejectionCode::Invalid.with(format!("the request cannot be written as JSON ({error})")))?;
         Ok(Digest::of(&bytes))
     }
 
     /// The command with an idempotency key, under which it takes effect once.
     #[must_use]
     pub fn with_key(self, key: impl Into<String>) -> Self {
-        Self::Once(Once {
-            key: key.into(),
-            command: Box::new(self),
-            fingerprint: None,
-            by: None,
-            story: None,
-        })
+        Self::Once(Once { key: key.into(), command: Box::new(self), fingerprint: None, by: None, story: None })
     }
 
     /// The command with its author, if it has a key.

@@ -40,18 +40,14 @@ impl LogCommand for AddCron {
         let application = change.state.find_application(self.application)?;
         application.check_not_managed()?;
         let version = current(application)?;
-        let key = CronKey {
-            instance_type: self.choose_type(version)?,
-            name: self.spec.name.clone(),
-        };
+        let key = CronKey { instance_type: self.choose_type(version)?, name: self.spec.name.clone() };
         if cron_spec(application, version, &key).is_some() {
             let reason = format!("the cron `{key}` already exists: choose another name");
             return Err(RejectionCode::Invalid.with(reason));
         }
         if application.added_crons.len() >= ADDED_CRONS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "at most {ADDED_CRONS_MAX} crons can be added: move some to the manifest"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("at most {ADDED_CRONS_MAX} crons can be added: move some to the manifest")));
         }
         let count = application.crons.len().saturating_add(1);
         change.state.check_crons(Some(application), count)?;
@@ -129,13 +125,14 @@ impl RemoveCron {
         let mut matching = added.keys().filter(|key| key.name.as_str() == self.cron);
         match (matching.next(), matching.next()) {
             (Some(key), None) => Ok(key.clone()),
-            (Some(one), Some(other)) => Err(RejectionCode::Invalid.with(format!("several instance types have this cron: use `{one}` or `{other}`"),
-            )),
+            (Some(one), Some(other)) => {
+                Err(RejectionCode::Invalid
+                    .with(format!("several instance types have this cron: use `{one}` or `{other}`")))
+            }
             (None, _) => Err(RejectionCode::CronNotFound.with(format!(
-                    "no cron `{}` was added to `{}`. To remove a cron of the manifest, delete it there and deploy",
-                    self.cron, application.name
-                ),
-            )),
+                "no cron `{}` was added to `{}`. To remove a cron of the manifest, delete it there and deploy",
+                self.cron, application.name
+            ))),
         }
     }
 }

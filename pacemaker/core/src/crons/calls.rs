@@ -95,8 +95,7 @@ impl State {
     /// True if an instance may be serving a request of a cron. Which instance was called is known only when the
     /// request has ended.
     pub(crate) fn may_serve_cron(&self, instance: &Instance) -> bool {
-        if instance.seen.state != InstanceState::Running
-            || !self.cron_index.running.contains_key(&instance.application)
+        if instance.seen.state != InstanceState::Running || !self.cron_index.running.contains_key(&instance.application)
         {
             return false;
         }
@@ -121,9 +120,7 @@ impl State {
         let Some(application) = self.applications.get(&instance.application) else {
             return false;
         };
-        let is_draining = self
-            .node_summary(instance.node)
-            .is_none_or(|node| node.is_draining);
+        let is_draining = self.node_summary(instance.node).is_none_or(|node| node.is_draining);
         application.current != Some(instance.version)
             && !is_draining
             && !self.is_busy_with(application, instance.version)
@@ -165,15 +162,9 @@ impl State {
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> Option<String> {
-        let mut generated = self
-            .cluster_hostnames()
-            .zip(self.type_hostnames(application, &spec.name));
-        let known = generated.find(|(hostname, _)| {
-            version
-                .former_hostname
-                .as_ref()
-                .is_none_or(|former| former == hostname)
-        });
+        let mut generated = self.cluster_hostnames().zip(self.type_hostnames(application, &spec.name));
+        let known =
+            generated.find(|(hostname, _)| version.former_hostname.as_ref().is_none_or(|former| former == hostname));
         spec.hostnames
             .iter()
             .find(|hostname| !hostname.is_wildcard())
@@ -200,10 +191,7 @@ pub(crate) fn cron_specs<'a>(
 ) -> impl Iterator<Item = (CronKey, &'a CronSpec)> {
     let declared = version.types().flat_map(|instance_type| {
         instance_type.crons.iter().map(|spec| {
-            let key = CronKey {
-                instance_type: instance_type.name.clone(),
-                name: spec.name.clone(),
-            };
+            let key = CronKey { instance_type: instance_type.name.clone(), name: spec.name.clone() };
             (key, spec)
         })
     });
@@ -218,8 +206,5 @@ fn credentials_of(spec: &CronSpec) -> Option<BasicCredentials> {
     if spec.username.is_none() && spec.password.is_none() {
         return None;
     }
-    Some(BasicCredentials {
-        username: spec.username.clone().unwrap_or_default(),
-        password: spec.password.clone(),
-    })
+    Some(BasicCredentials { username: spec.username.clone().unwrap_or_default(), password: spec.password.clone() })
 }

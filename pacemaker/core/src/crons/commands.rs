@@ -36,18 +36,14 @@ impl LogCommand for StartCronRun {
 
     /// Adds a run that the leader claims immediately. This works for suspended crons too.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            application: id,
-            cron,
-        } = self;
+        let Self { application: id, cron } = self;
         let now = change.now();
         let (application, record) = find(change.state, *id, cron)?;
         let Some(version) = application.current else {
             return Err(RejectionCode::VersionState.with(format!(
-                    "application `{}` has no current release, so `{cron}` cannot run: promote a release",
-                    application.name
-                ),
-            ));
+                "application `{}` has no current release, so `{cron}` cannot run: promote a release",
+                application.name
+            )));
         };
         let Some(policy) = record.policy else {
             return Err(unknown(application, cron));
@@ -58,16 +54,15 @@ impl LogCommand for StartCronRun {
             } else {
                 "it is already running, and its manifest says `overlap: forbid`"
             };
-            return Err(RejectionCode::Busy.with(format!(
-                "`{cron}` cannot run now: {reason}. Wait until it has finished"
-            )));
+            return Err(
+                RejectionCode::Busy.with(format!("`{cron}` cannot run now: {reason}. Wait until it has finished"))
+            );
         }
         let live = change.state.cron_index.live;
         if record.live.len() >= CRON_LIVE_PER_CRON || live >= CRON_LIVE_MAX {
             return Err(RejectionCode::LimitExceeded.with(format!(
-                    "too many runs of `{cron}`, or of all crons, are active: wait until some have finished"
-                ),
-            ));
+                "too many runs of `{cron}`, or of all crons, are active: wait until some have finished"
+            )));
         }
         if policy.overlap == Overlap::Replace {
             change.replace_runs(*id, cron, now);
@@ -111,8 +106,7 @@ impl LogCommand for SuspendCron {
             .unwrap_or_default();
         for id in live {
             let run = change.state.cron_runs.get(&id);
-            let stops = run
-                .is_some_and(|run| !run.is_manual && matches!(run.phase, RunPhase::Backoff { .. }));
+            let stops = run.is_some_and(|run| !run.is_manual && matches!(run.phase, RunPhase::Backoff { .. }));
             if stops {
                 change.end_without_attempt(id, "the cron was suspended");
             }
@@ -160,9 +154,7 @@ fn find<'a>(
 ) -> Result<(&'a Application, &'a CronRecord), Rejection> {
     let application = state.find_application(id)?;
     let record = application.crons.get(cron);
-    record
-        .map(|record| (application, record))
-        .ok_or_else(|| unknown(application, cron))
+    record.map(|record| (application, record)).ok_or_else(|| unknown(application, cron))
 }
 
 fn unknown(application: &Application, cron: &CronKey) -> Rejection {
@@ -174,8 +166,6 @@ fn unknown(application: &Application, cron: &CronKey) -> Rejection {
         .take(NAMES_SHOWN)
         .collect();
     let known = join_or(&known, ", ", "none");
-    RejectionCode::CronNotFound.with(format!(
-        "the current release of `{}` has no cron `{cron}`; it has {known}",
-        application.name
-    ))
+    RejectionCode::CronNotFound
+        .with(format!("the current release of `{}` has no cron `{cron}`; it has {known}", application.name))
 }

@@ -11,8 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::runs::{AttemptEnd, Replaceable, SlotOutcome};
 use crate::limits::{
-    CRON_CLOCK_SLACK, CRON_DECISIONS_MAX, CRON_GRACE, CRON_LIVE_MAX, CRON_LIVE_PER_CRON,
-    CRON_MISSED_COUNTED,
+    CRON_CLOCK_SLACK, CRON_DECISIONS_MAX, CRON_GRACE, CRON_LIVE_MAX, CRON_LIVE_PER_CRON, CRON_MISSED_COUNTED,
 };
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::crons::{CronDecision, CronGrant, CronResult, RunPhase, SkipReason};
@@ -20,8 +19,7 @@ use crate::records::outcome::{Outcome, Rejection, RejectionCode};
 use crate::state::State;
 use crate::transition::Transition;
 
-const NO_CAPACITY: &str =
-    "not run: the limit of concurrent requests was still reached at its next scheduled time";
+const NO_CAPACITY: &str = "not run: the limit of concurrent requests was still reached at its next scheduled time";
 
 /// The leader's decisions about slots and runs of crons. Each is checked again, and stale ones do nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,14 +42,11 @@ impl LogCommand for DecideCrons {
     /// The outcome says which runs begin an attempt.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if self.decisions.len() > CRON_DECISIONS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "a command can have at most {CRON_DECISIONS_MAX} decisions about crons"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("a command can have at most {CRON_DECISIONS_MAX} decisions about crons")));
         }
         let decisions = self.decisions.iter();
-        let mut grants: Vec<Option<CronGrant>> = decisions
-            .map(|decision| change.decide(self, decision))
-            .collect();
+        let mut grants: Vec<Option<CronGrant>> = decisions.map(|decision| change.decide(self, decision)).collect();
         for grant in &mut grants {
             // A slot in the same command may have replaced a claimed run.
             let runs = &change.state.cron_runs;
@@ -86,78 +81,29 @@ impl Transition<'_> {
     fn decide(&mut self, command: &DecideCrons, decision: &CronDecision) -> Option<CronGrant> {
         let at = command.at;
         match decision {
-            CronDecision::Fire {
-                application,
-                cron,
-                version,
-                after,
-                scheduled,
-            } => {
-                let slot = Slot {
-                    application: *application,
-                    cron,
-                    after: *after,
-                    scheduled: *scheduled,
-                };
+            CronDecision::Fire { application, cron, version, after, scheduled } => {
+                let slot = Slot { application: *application, cron, after: *after, scheduled: *scheduled };
                 self.fire(command, slot, *version)
             }
-            CronDecision::Skip {
-                application,
-                cron,
-                after,
-                scheduled,
-                reason,
-            } => {
-                let slot = Slot {
-                    application: *application,
-                    cron,
-                    after: *after,
-                    scheduled: *scheduled,
-                };
+            CronDecision::Skip { application, cron, after, scheduled, reason } => {
+                let slot = Slot { application: *application, cron, after: *after, scheduled: *scheduled };
                 self.skip(at, slot, *reason)
             }
-            CronDecision::Miss {
-                application,
-                cron,
-                after,
-                first,
-                last,
-                count,
-                had_no_room,
-            } => {
-                let slot = Slot {
-                    application: *application,
-                    cron,
-                    after: *after,
-                    scheduled: *first,
-                };
-                let phase = if *had_no_room {
-                    RunPhase::Skipped(SkipReason::NoRoom)
-                } else {
-                    RunPhase::Missed
-                };
+            CronDecision::Miss { application, cron, after, first, last, count, had_no_room } => {
+                let slot = Slot { application: *application, cron, after: *after, scheduled: *first };
+                let phase = if *had_no_room { RunPhase::Skipped(SkipReason::NoRoom) } else { RunPhase::Missed };
                 let (last, count) = (*last, *count);
                 self.miss(at, slot, SlotRange { last, count }, phase)
             }
             CronDecision::Claim { run } => self.claim(command, *run),
             CronDecision::Lose { run, attempt } => self.give_up(at, *run, *attempt),
-            CronDecision::Rewind {
-                application,
-                cron,
-                from,
-                to,
-            } => self.rewind(*application, cron, *from, *to),
+            CronDecision::Rewind { application, cron, from, to } => self.rewind(*application, cron, *from, *to),
             CronDecision::Wait { application, since } => self.wait(at, *application, *since),
         }
     }
 
     /// Begins the run of a slot with its first attempt.
-    fn fire(
-        &mut self,
-        command: &DecideCrons,
-        slot: Slot<'_>,
-        version: VersionNumber,
-    ) -> Option<CronGrant> {
+    fn fire(&mut self, command: &DecideCrons, slot: Slot<'_>, version: VersionNumber) -> Option<CronGrant> {
         let application = self.state.applications.get(&slot.application)?;
         let record = application.crons.get(slot.cron)?;
         let policy = record.policy?;
@@ -166,16 +112,12 @@ impl Transition<'_> {
             Overlap::Allow | Overlap::Forbid => Replaceable::default(),
         };
         let live = self.state.cron_index.live.saturating_sub(replaced.live);
-        let is_open = record.considered == slot.after
-            && record.is_open(slot.scheduled)
-            && slot.scheduled <= command.at;
+        let is_open = record.considered == slot.after && record.is_open(slot.scheduled) && slot.scheduled <= command.at;
         if application.current != Some(version)
             || record.suspended
             || !is_open
             || record.is_taken(command.at)
-            || !self
-                .state
-                .has_cron_capacity(slot.application, replaced.running)
+            || !self.state.has_cron_capacity(slot.application, replaced.running)
             || live >= CRON_LIVE_MAX
         {
             return None;
@@ -191,10 +133,7 @@ impl Transition<'_> {
         run.retries = policy.retries;
         run.timeout = policy.timeout;
         run.runner = Some(command.runner);
-        let grant = CronGrant {
-            run: run.id,
-            attempt: run.attempts,
-        };
+        let grant = CronGrant { run: run.id, attempt: run.attempts };
         if let Some(record) = self.cron(slot.application, slot.cron) {
             record.fire(slot.scheduled);
         }
@@ -204,27 +143,16 @@ impl Transition<'_> {
 
     /// Decides a slot without running it.
     fn skip(&mut self, at: Timestamp, slot: Slot<'_>, reason: SkipReason) -> Option<CronGrant> {
-        let too_many = format!(
-            "not run: {CRON_LIVE_PER_CRON} runs of it were going on, the most that one cron may have"
-        );
+        let too_many =
+            format!("not run: {CRON_LIVE_PER_CRON} runs of it were going on, the most that one cron may have");
         let message = match reason {
             SkipReason::TooMany => too_many.as_str(),
             SkipReason::NoRoom => NO_CAPACITY,
-            SkipReason::Overlap => {
-                "not run: the run before it was still going on, or its lost request may have been"
-            }
+            SkipReason::Overlap => "not run: the run before it was still going on, or its lost request may have been",
             SkipReason::NoCurrentVersion => "not run: no release was current",
         };
         self.mark_decided(at, slot, slot.scheduled)?;
-        self.record_slots(
-            slot,
-            slot.scheduled,
-            1,
-            SlotOutcome {
-                phase: RunPhase::Skipped(reason),
-                message,
-            },
-        );
+        self.record_slots(slot, slot.scheduled, 1, SlotOutcome { phase: RunPhase::Skipped(reason), message });
         None
     }
 
@@ -255,9 +183,8 @@ impl Transition<'_> {
     fn mark_decided(&mut self, at: Timestamp, slot: Slot<'_>, last: Timestamp) -> Option<()> {
         let record = self.cron(slot.application, slot.cron)?;
         record.policy?;
-        let is_open = record.considered == slot.after
-            && record.is_open(slot.scheduled)
-            && (slot.scheduled..=at).contains(&last);
+        let is_open =
+            record.considered == slot.after && record.is_open(slot.scheduled) && (slot.scheduled..=at).contains(&last);
         if record.suspended || !is_open {
             return None;
         }
@@ -307,20 +234,12 @@ impl Transition<'_> {
             "nobody knows what became of it: pacemaker {}, which made the request, is gone or did not tell in time",
             runner.unwrap_or_default()
         );
-        self.end_attempt(
-            id,
-            &AttemptEnd::without_answer(CronResult::Lost, at, &message),
-        );
+        self.end_attempt(id, &AttemptEnd::without_answer(CronResult::Lost, at, &message));
         None
     }
 
     /// Records that due runs have had to wait for capacity since then.
-    fn wait(
-        &mut self,
-        at: Timestamp,
-        application: Option<ApplicationId>,
-        since: Timestamp,
-    ) -> Option<CronGrant> {
+    fn wait(&mut self, at: Timestamp, application: Option<ApplicationId>, since: Timestamp) -> Option<CronGrant> {
         let shortages = &mut self.state.cron_shortages;
         shortages.forget_old(at);
         if application.is_none_or(|id| self.state.applications.contains_key(&id)) {

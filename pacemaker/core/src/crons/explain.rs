@@ -26,10 +26,7 @@ impl State {
         let omitted = lines.len().saturating_sub(CRONS_SHOWN);
         lines.truncate(CRONS_SHOWN);
         if omitted > 0 {
-            lines.push(format!(
-                "and {omitted} more crons: see `pm cron list {}`",
-                self.typed(application.id)
-            ));
+            lines.push(format!("and {omitted} more crons: see `pm cron list {}`", self.typed(application.id)));
         }
         lines
     }
@@ -42,21 +39,13 @@ impl State {
         if record.failures > 0 {
             return Some(match record.failures {
                 1 => format!("failed the last time: {}", self.last_words(record)),
-                times => format!(
-                    "failed {times} times in a row, the last time: {}",
-                    self.last_words(record)
-                ),
+                times => format!("failed {times} times in a row, the last time: {}", self.last_words(record)),
             });
         }
         let run = newest?;
         match run.phase {
-            RunPhase::Skipped(_) | RunPhase::Missed => {
-                Some(format!("was {} at {}", run.words, run.last_scheduled))
-            }
-            RunPhase::Backoff { until } => Some(format!(
-                "failed, and will be retried at {until}: {}",
-                run.words
-            )),
+            RunPhase::Skipped(_) | RunPhase::Missed => Some(format!("was {} at {}", run.words, run.last_scheduled)),
+            RunPhase::Backoff { until } => Some(format!("failed, and will be retried at {until}: {}", run.words)),
             RunPhase::Waiting
             | RunPhase::Running
             | RunPhase::Succeeded
@@ -77,7 +66,5 @@ fn unreadable(application: &Application, key: &CronKey) -> Option<String> {
         (false, _) => format!("expression `{}`", spec.runspec),
         (true, false) => format!("time zone `{}`", spec.timezone),
     };
-    Some(format!(
-        "is never due: the cluster does not support its {part}; use another one, and deploy"
-    ))
+    Some(format!("is never due: the cluster does not support its {part}; use another one, and deploy"))
 }

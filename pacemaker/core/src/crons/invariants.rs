@@ -7,9 +7,7 @@ use common::id::RunId;
 use common::time::Timestamp;
 
 use super::calls::cron_spec;
-use crate::limits::{
-    CRON_FIRED_SPANS, CRON_LIVE_MAX, CRON_RUNNING_MAX, CRON_RUNS_KEPT, CRON_RUNS_MAX,
-};
+use crate::limits::{CRON_FIRED_SPANS, CRON_LIVE_MAX, CRON_RUNNING_MAX, CRON_RUNS_KEPT, CRON_RUNS_MAX};
 use crate::records::applications::Application;
 use crate::records::crons::{CronIndex, CronRecord, CronRun, RunPhase};
 use crate::state::State;
@@ -31,10 +29,7 @@ impl State {
                 && !application.has_paused_crons()
                 && application.crons_version != application.current
             {
-                violations.push(format!(
-                    "application {} fires the crons of another release",
-                    application.id
-                ));
+                violations.push(format!("application {} fires the crons of another release", application.id));
             }
             for (key, record) in &application.crons {
                 index.crons = index.crons.saturating_add(1);
@@ -52,10 +47,7 @@ impl State {
             violations.push("the runs of crons differ from the lists of runs".to_owned());
         }
         if index != self.cron_index {
-            violations.push(format!(
-                "the index of crons is {:?} and should be {index:?}",
-                self.cron_index
-            ));
+            violations.push(format!("the index of crons is {:?} and should be {index:?}", self.cron_index));
         }
         let newest = self.cron_runs.keys().next_back().copied();
         let is_bounded = self.cron_runs.len() <= CRON_RUNS_MAX
@@ -68,18 +60,9 @@ impl State {
         violations
     }
 
-    fn cron_violations(
-        &self,
-        application: &Application,
-        key: &CronKey,
-        record: &CronRecord,
-    ) -> Vec<String> {
+    fn cron_violations(&self, application: &Application, key: &CronKey, record: &CronRecord) -> Vec<String> {
         let mut violations = Vec::new();
-        let runs: Vec<&CronRun> = record
-            .runs
-            .iter()
-            .filter_map(|run| self.cron_runs.get(run))
-            .collect();
+        let runs: Vec<&CronRun> = record.runs.iter().filter_map(|run| self.cron_runs.get(run)).collect();
         let belongs = |run: &&CronRun| run.application == application.id && run.cron == *key;
         if runs.len() != record.runs.len() || !runs.iter().all(belongs) {
             violations.push("lists runs of another cron".to_owned());
@@ -92,15 +75,8 @@ impl State {
         if record.runs.len() > max_runs || record.fired.len() > CRON_FIRED_SPANS {
             violations.push("keeps too many runs or spans".to_owned());
         }
-        let times: Vec<Timestamp> = record
-            .fired
-            .iter()
-            .flat_map(|span| [span.first, span.last])
-            .collect();
-        let is_sorted = record
-            .fired
-            .windows(2)
-            .all(|pair| matches!(pair, [one, next] if one.last < next.first));
+        let times: Vec<Timestamp> = record.fired.iter().flat_map(|span| [span.first, span.last]).collect();
+        let is_sorted = record.fired.windows(2).all(|pair| matches!(pair, [one, next] if one.last < next.first));
         if !times.is_sorted() || !is_sorted {
             violations.push(format!("fired {:?}, which is not ascending", record.fired));
         }
@@ -113,25 +89,20 @@ impl State {
                 violations.push(format!("has no record that it fired {}", run.scheduled));
             }
         }
-        let no_overlap = record
-            .policy
-            .is_some_and(|policy| policy.overlap != Overlap::Allow);
-        let version_runs = runs.iter().filter(|run| {
-            run.phase == RunPhase::Running && Some(run.version) == application.crons_version
-        });
+        let no_overlap = record.policy.is_some_and(|policy| policy.overlap != Overlap::Allow);
+        let version_runs =
+            runs.iter().filter(|run| run.phase == RunPhase::Running && Some(run.version) == application.crons_version);
         if no_overlap && version_runs.count() > 1 {
             violations.push("overlaps itself".to_owned());
         }
-        let stopped = runs.iter().any(|run| {
-            matches!(run.phase, RunPhase::Backoff { .. }) && !run.is_manual && record.suspended
-        });
+        let stopped =
+            runs.iter().any(|run| matches!(run.phase, RunPhase::Backoff { .. }) && !run.is_manual && record.suspended);
         if stopped {
             violations.push("is suspended, but has a retry".to_owned());
         }
         let number = application.crons_version;
         let version = number.and_then(|number| application.versions.get(&number));
-        let is_wanted =
-            version.is_some_and(|version| cron_spec(application, version, key).is_some());
+        let is_wanted = version.is_some_and(|version| cron_spec(application, version, key).is_some());
         if is_wanted != record.policy.is_some() {
             violations.push("differs from its release".to_owned());
         }

@@ -9,8 +9,7 @@ use common::id::{ApplicationId, Generation, NodeId, RunId};
 use common::time::{Span, Timestamp};
 
 use crate::limits::{
-    CRON_DECISIONS_MAX, CRON_GRACE, CRON_RUNNING_MAX, CRON_RUNNING_PER_APPLICATION,
-    CRON_SHORTAGE_INTERVAL,
+    CRON_DECISIONS_MAX, CRON_GRACE, CRON_RUNNING_MAX, CRON_RUNNING_PER_APPLICATION, CRON_SHORTAGE_INTERVAL,
 };
 use crate::records::crons::{CronDecision, Shortages};
 use crate::state::State;
@@ -123,11 +122,7 @@ impl CronPlanner {
             new_plan.shortages.record(None, wall, wall);
         }
         let next_report = new_plan.report_shortages();
-        self.deadline = self
-            .next_after(&new_plan)
-            .into_iter()
-            .chain(next_report)
-            .min();
+        self.deadline = self.next_after(&new_plan).into_iter().chain(next_report).min();
         self.shortages = new_plan.shortages;
         new_plan.decisions
     }
@@ -145,10 +140,7 @@ impl CronPlanner {
         }
         let is_set_back = wall.after(STEP_BACK) < self.wall;
         self.wall = wall;
-        let alarm = Alarm {
-            is_due: true,
-            next: None,
-        };
+        let alarm = Alarm { is_due: true, next: None };
         let Some(last_seen) = last_seen.filter(|_| !is_set_back) else {
             let all = state.applications.keys();
             self.alarms = all.map(|id| (*id, alarm)).collect();
@@ -197,10 +189,7 @@ impl CronPlanner {
         }
         let slot = self.alarms.values().filter_map(|alarm| alarm.next).min();
         let retry_at = new_plan.waits.then(|| wall.after(CAPACITY_WAIT));
-        [slot, retry_at, self.next_of_runs(new_plan.state, wall)]
-            .into_iter()
-            .flatten()
-            .min()
+        [slot, retry_at, self.next_of_runs(new_plan.state, wall)].into_iter().flatten().min()
     }
 }
 
@@ -238,8 +227,7 @@ impl<'a> CronPlanBuilder<'a> {
 
     fn record_shortage(&mut self, application: ApplicationId) {
         self.waits = true;
-        self.shortages
-            .record(Some(application), self.wall, self.wall);
+        self.shortages.record(Some(application), self.wall, self.wall);
     }
 
     /// Records lasting shortages, and returns when the next record is due.
@@ -251,16 +239,11 @@ impl<'a> CronPlanBuilder<'a> {
                 continue;
             }
             let reported = self.state.cron_shortages.get(application);
-            let reported = reported
-                .map(|reported| reported.until)
-                .filter(|reported| *reported <= wall);
+            let reported = reported.map(|reported| reported.until).filter(|reported| *reported <= wall);
             let due = shortage.since.max(reported.unwrap_or_default());
             let due = due.after(CRON_SHORTAGE_INTERVAL);
             if due <= wall && self.decisions.len() < CRON_DECISIONS_MAX {
-                self.decisions.push(CronDecision::Wait {
-                    application,
-                    since: shortage.since,
-                });
+                self.decisions.push(CronDecision::Wait { application, since: shortage.since });
             } else {
                 next = next.into_iter().chain([due]).min();
             }
@@ -284,9 +267,7 @@ impl<'a> CronPlanBuilder<'a> {
         let all = u64::try_from(index.deadlines.len()).unwrap_or(u64::MAX);
         let started = self.started.entry(application).or_default();
         let running = running.saturating_add(*started);
-        let free = self
-            .capacity
-            .saturating_sub(all.saturating_add(self.started_total));
+        let free = self.capacity.saturating_sub(all.saturating_add(self.started_total));
         let has_capacity = running < CRON_RUNNING_PER_APPLICATION.min(free);
         if has_capacity {
             *started = started.saturating_add(1);

@@ -32,9 +32,8 @@ impl LogCommand for ReportCronRuns {
     /// Applies the reports one by one. The outcome lists the runs with a stale report.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if self.reports.len() > CRON_REPORTS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "a command can have at most {CRON_REPORTS_MAX} reports of crons"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("a command can have at most {CRON_REPORTS_MAX} reports of crons")));
         }
         let mut stale = Vec::new();
         for report in &self.reports {
@@ -67,9 +66,7 @@ fn accepts(state: &State, runner: NodeId, report: &CronReport) -> bool {
     let was_given_up = run.result == Some(CronResult::Lost)
         && matches!(run.phase, RunPhase::Lost | RunPhase::Backoff { .. })
         && report.result != CronResult::Lost;
-    run.runner == Some(runner)
-        && run.attempts == report.attempt
-        && (run.phase == RunPhase::Running || was_given_up)
+    run.runner == Some(runner) && run.attempts == report.attempt && (run.phase == RunPhase::Running || was_given_up)
 }
 
 /// Every run that has ended has a result in words.
@@ -105,16 +102,10 @@ impl LogCommand for AbandonCronRuns {
             "nobody knows what became of it: pacemaker {}, which made the request, stopped meanwhile",
             self.runner
         );
-        let runs: Vec<(RunId, ApplicationId)> = change
-            .state
-            .cron_runs_of(self.runner)
-            .map(|run| (run.id, run.application))
-            .collect();
+        let runs: Vec<(RunId, ApplicationId)> =
+            change.state.cron_runs_of(self.runner).map(|run| (run.id, run.application)).collect();
         for (run, application) in runs {
-            change.end_attempt(
-                run,
-                &AttemptEnd::without_answer(CronResult::Lost, now, &message),
-            );
+            change.end_attempt(run, &AttemptEnd::without_answer(CronResult::Lost, now, &message));
             change.touch_crons(application);
         }
         Ok(Outcome::Done)

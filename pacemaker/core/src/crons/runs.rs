@@ -5,9 +5,7 @@ use common::id::{ApplicationId, InstanceId, RunId, VersionNumber};
 use common::time::{Span, Timestamp};
 
 use super::decide::Slot;
-use crate::limits::{
-    CRON_RUNNING_MAX, CRON_RUNNING_PER_APPLICATION, CRON_RUNS_KEPT, CRON_RUNS_MAX,
-};
+use crate::limits::{CRON_RUNNING_MAX, CRON_RUNNING_PER_APPLICATION, CRON_RUNS_KEPT, CRON_RUNS_MAX};
 use crate::records::crons::{CronRecord, CronResult, CronRun, RunPhase};
 use crate::state::State;
 use crate::text::truncate_message;
@@ -29,14 +27,7 @@ pub(crate) struct AttemptEnd<'a> {
 impl<'a> AttemptEnd<'a> {
     /// The end of an attempt without a response.
     pub(crate) fn without_answer(result: CronResult, at: Timestamp, message: &'a str) -> Self {
-        Self {
-            result,
-            at,
-            duration: None,
-            instance: None,
-            status: None,
-            message,
-        }
+        Self { result, at, duration: None, instance: None, status: None, message }
     }
 }
 
@@ -64,9 +55,7 @@ impl State {
         let runs = live.filter_map(|run| self.cron_runs.get(run));
         runs.fold(Replaceable::default(), |ended, run| Replaceable {
             live: ended.live.saturating_add(1),
-            running: ended
-                .running
-                .saturating_add(u64::from(run.phase == RunPhase::Running)),
+            running: ended.running.saturating_add(u64::from(run.phase == RunPhase::Running)),
         })
     }
 
@@ -83,28 +72,19 @@ impl State {
         };
         let is_free = record.policy.is_some_and(|policy| match policy.overlap {
             Overlap::Allow => true,
-            Overlap::Forbid | Overlap::Replace => {
-                !self.has_running(record) && !record.waits_for_lost(at)
-            }
+            Overlap::Forbid | Overlap::Replace => !self.has_running(record) && !record.waits_for_lost(at),
         });
         is_due && is_free && self.has_cron_capacity(run.application, 0)
     }
 
     fn has_running(&self, record: &CronRecord) -> bool {
-        record
-            .live
-            .iter()
-            .filter_map(|run| self.cron_runs.get(run))
-            .any(|run| run.phase == RunPhase::Running)
+        record.live.iter().filter_map(|run| self.cron_runs.get(run)).any(|run| run.phase == RunPhase::Running)
     }
 
     /// The number of runs that each cron may keep.
     fn cron_share(&self) -> usize {
         let crons = usize::try_from(self.cron_index.crons).unwrap_or(usize::MAX);
-        CRON_RUNS_MAX
-            .checked_div(crons)
-            .unwrap_or(CRON_RUNS_KEPT)
-            .clamp(SHARE_MIN, CRON_RUNS_KEPT)
+        CRON_RUNS_MAX.checked_div(crons).unwrap_or(CRON_RUNS_KEPT).clamp(SHARE_MIN, CRON_RUNS_KEPT)
     }
 }
 
@@ -261,11 +241,7 @@ impl Transition<'_> {
         let until = ending.at.after(run.backoff());
         let may_still_run = ending.result == CronResult::Lost && policy.overlap != Overlap::Allow;
         // The lost request may still get a response, so the next attempt waits until it cannot.
-        Some(if may_still_run {
-            until.max(run.deadline())
-        } else {
-            until
-        })
+        Some(if may_still_run { until.max(run.deadline()) } else { until })
     }
 
     /// Ends a run that backs off or waits, without another attempt.
@@ -292,12 +268,7 @@ impl Transition<'_> {
     }
 
     /// Ends the active runs of a cron, because a new run replaces them.
-    pub(crate) fn replace_runs(
-        &mut self,
-        application: ApplicationId,
-        cron: &CronKey,
-        at: Timestamp,
-    ) {
+    pub(crate) fn replace_runs(&mut self, application: ApplicationId, cron: &CronKey, at: Timestamp) {
         let Some(record) = self.cron(application, cron) else {
             return;
         };
@@ -319,12 +290,7 @@ impl Transition<'_> {
             self.state.cron_runs.remove(&id);
         }
         while self.state.cron_runs.len() > CRON_RUNS_MAX {
-            let oldest = self
-                .state
-                .cron_runs
-                .values()
-                .find(|run| run.phase.is_final())
-                .map(|run| run.id);
+            let oldest = self.state.cron_runs.values().find(|run| run.phase.is_final()).map(|run| run.id);
             let Some(run) = oldest.and_then(|id| self.state.cron_runs.remove(&id)) else {
                 break;
             };

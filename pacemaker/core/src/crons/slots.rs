@@ -29,18 +29,11 @@ pub(crate) struct MissedSlots {
 impl MissedSlots {
     /// Adds one more slot.
     pub(crate) fn extend(older: Option<Self>, newest: Timestamp) -> Self {
-        older.map_or(
-            Self {
-                first: newest,
-                last: newest,
-                count: 1,
-            },
-            |older| Self {
-                first: older.first,
-                last: newest,
-                count: older.count.saturating_add(1).min(CRON_MISSED_COUNTED),
-            },
-        )
+        older.map_or(Self { first: newest, last: newest, count: 1 }, |older| Self {
+            first: older.first,
+            last: newest,
+            count: older.count.saturating_add(1).min(CRON_MISSED_COUNTED),
+        })
     }
 }
 
@@ -50,11 +43,7 @@ pub(crate) fn next_open(
     wall: Timestamp,
     next: impl FnMut(Timestamp) -> Option<Timestamp>,
 ) -> Option<Timestamp> {
-    let after = if record.is_ahead_of(wall) {
-        wall
-    } else {
-        wall.max(record.considered)
-    };
+    let after = if record.is_ahead_of(wall) { wall } else { wall.max(record.considered) };
     next_unfired(record, after, next)
 }
 
@@ -88,10 +77,7 @@ pub(crate) fn due(
         newest = slot;
         if missed.count == CRON_MISSED_COUNTED {
             let last = newest_of_many(newest, wall, &mut due_after);
-            older = Some(MissedSlots {
-                last: last.before,
-                ..missed
-            });
+            older = Some(MissedSlots { last: last.before, ..missed });
             newest = last.slot;
             break;
         }
@@ -111,22 +97,12 @@ fn newest_of_many(
     mut due_after: impl FnMut(Timestamp) -> Option<Timestamp>,
 ) -> LatestSlots {
     let mut distance = NEAREST_MS;
-    let mut last = LatestSlots {
-        before: known,
-        slot: known,
-    };
-    while let Some(start) = wall
-        .0
-        .checked_sub(distance)
-        .filter(|start| *start > known.0)
-    {
+    let mut last = LatestSlots { before: known, slot: known };
+    while let Some(start) = wall.0.checked_sub(distance).filter(|start| *start > known.0) {
         let mut found = 0_u32;
         let mut after = Timestamp(start);
         while let Some(slot) = due_after(after) {
-            last = LatestSlots {
-                before: if found == 0 { known } else { last.slot },
-                slot,
-            };
+            last = LatestSlots { before: if found == 0 { known } else { last.slot }, slot };
             found = found.saturating_add(1);
             after = slot;
         }
@@ -139,15 +115,9 @@ fn newest_of_many(
         return last;
     }
     // All remaining slots are close to the known one.
-    let mut last = LatestSlots {
-        before: known,
-        slot: known,
-    };
+    let mut last = LatestSlots { before: known, slot: known };
     while let Some(slot) = due_after(last.slot) {
-        last = LatestSlots {
-            before: last.slot,
-            slot,
-        };
+        last = LatestSlots { before: last.slot, slot };
     }
     last
 }
@@ -188,11 +158,7 @@ mod tests {
         assert_eq!(due.newest, Timestamp(20 * MINUTE));
         assert_eq!(
             due.older,
-            Some(MissedSlots {
-                first: Timestamp(11 * MINUTE),
-                last: Timestamp(19 * MINUTE),
-                count: 9,
-            })
+            Some(MissedSlots { first: Timestamp(11 * MINUTE), last: Timestamp(19 * MINUTE), count: 9 })
         );
     }
 

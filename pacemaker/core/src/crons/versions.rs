@@ -39,18 +39,14 @@ impl Transition<'_> {
         let adopted: Vec<(CronKey, CronPolicy, bool)> = wanted
             .iter()
             .map(|(key, spec)| {
-                let continues = before.get(key).is_some_and(|before| {
-                    before.runspec == spec.runspec && before.timezone == spec.timezone
-                });
+                let continues = before
+                    .get(key)
+                    .is_some_and(|before| before.runspec == spec.runspec && before.timezone == spec.timezone);
                 (key.clone(), CronPolicy::from(*spec), continues)
             })
             .collect();
-        let removed: Vec<CronKey> = application
-            .crons
-            .keys()
-            .filter(|key| !wanted.contains_key(*key))
-            .cloned()
-            .collect();
+        let removed: Vec<CronKey> =
+            application.crons.keys().filter(|key| !wanted.contains_key(*key)).cloned().collect();
         let reason = format!("release {number}, which became current, has no such cron");
         for key in &removed {
             self.retire_cron(id, key, &reason);
@@ -120,11 +116,7 @@ impl Transition<'_> {
         record.policy = None;
         let live: Vec<RunId> = record.live.iter().copied().collect();
         for run in live {
-            let is_running = self
-                .state
-                .cron_runs
-                .get(&run)
-                .is_some_and(|run| run.phase == RunPhase::Running);
+            let is_running = self.state.cron_runs.get(&run).is_some_and(|run| run.phase == RunPhase::Running);
             if !is_running {
                 self.end_without_attempt(run, reason);
             }
@@ -143,20 +135,12 @@ impl Transition<'_> {
             .map(|(key, _)| key)
             .collect();
         for key in removed {
-            let is_idle = application
-                .crons
-                .get(key)
-                .is_some_and(|record| record.live.is_empty());
+            let is_idle = application.crons.get(key).is_some_and(|record| record.live.is_empty());
             let is_surplus = application.crons.len() > CRONS_PER_APPLICATION_MAX;
             if !is_idle || defined.contains(key) && !is_surplus {
                 continue;
             }
-            for run in application
-                .crons
-                .remove(key)
-                .into_iter()
-                .flat_map(|cron| cron.runs)
-            {
+            for run in application.crons.remove(key).into_iter().flat_map(|cron| cron.runs) {
                 self.state.cron_runs.remove(&run);
             }
             let crons = &mut self.state.cron_index.crons;

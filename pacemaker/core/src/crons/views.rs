@@ -2,9 +2,7 @@
 
 use std::ops::Bound;
 
-use common::api::{
-    CRON_FAILURES_SHOWN, CronRunState, CronRunView, CronTrigger, CronView, FailingCron,
-};
+use common::api::{CRON_FAILURES_SHOWN, CronRunState, CronRunView, CronTrigger, CronView, FailingCron};
 use common::application::{CronKey, CronSpec, MissedPolicy, Overlap};
 use common::id::{ApplicationId, RunId};
 use common::time::Timestamp;
@@ -31,12 +29,7 @@ impl State {
     /// The runs whose latest attempt was granted to a pacemaker. After it was deposed, it reports those that it does
     /// not know as lost.
     pub fn cron_runs_of(&self, runner: common::id::NodeId) -> impl Iterator<Item = &CronRun> {
-        self.cron_index
-            .runners
-            .get(&runner)
-            .into_iter()
-            .flatten()
-            .filter_map(|run| self.cron_runs.get(run))
+        self.cron_index.runners.get(&runner).into_iter().flatten().filter_map(|run| self.cron_runs.get(run))
     }
 
     /// The pacemakers to which running requests were granted.
@@ -62,10 +55,8 @@ impl State {
         let has_name = |key: &&CronKey| key.name.as_str() == text;
         let is_wanted = |record: &CronRecord| record.policy.is_some();
         let current = application.crons.iter();
-        let mut found: Vec<CronKey> = current
-            .filter(|(key, record)| has_name(key) && is_wanted(record))
-            .map(|(key, _)| key.clone())
-            .collect();
+        let mut found: Vec<CronKey> =
+            current.filter(|(key, record)| has_name(key) && is_wanted(record)).map(|(key, _)| key.clone()).collect();
         if found.is_empty() {
             found = application.crons.keys().filter(has_name).cloned().collect();
         }
@@ -93,13 +84,8 @@ impl State {
         ActiveCron { record, spec }: ActiveCron<'_>,
         wall: Timestamp,
     ) -> CronView {
-        let is_fired =
-            application.current.is_some() && application.stopped.is_none() && !record.suspended;
-        let next = || {
-            next_open(record, wall, |after| {
-                spec.runspec.next_after(after, &spec.timezone)
-            })
-        };
+        let is_fired = application.current.is_some() && application.stopped.is_none() && !record.suspended;
+        let next = || next_open(record, wall, |after| spec.runspec.next_after(after, &spec.timezone));
         CronView {
             instance_type: key.instance_type.clone(),
             name: key.name.to_string(),
@@ -156,10 +142,7 @@ impl State {
             .collect();
         newest.sort_unstable_by(|one, other| other.cmp(one));
         newest.truncate(limit);
-        newest
-            .into_iter()
-            .filter_map(|run| self.cron_run_view(run))
-            .collect()
+        newest.into_iter().filter_map(|run| self.cron_run_view(run)).collect()
     }
 
     /// Every cron of a current version that has failed often enough in a row to alert people.
@@ -194,10 +177,7 @@ impl State {
 }
 
 fn has_failed(phase: RunPhase) -> bool {
-    matches!(
-        phase,
-        RunPhase::Failed | RunPhase::TimedOut | RunPhase::Lost
-    )
+    matches!(phase, RunPhase::Failed | RunPhase::TimedOut | RunPhase::Lost)
 }
 
 fn run_view(run: &CronRun) -> CronRunView {
@@ -207,11 +187,7 @@ fn run_view(run: &CronRun) -> CronRunView {
         cron: run.cron.to_string(),
         version: Some(run.version),
         scheduled: run.scheduled,
-        trigger: if run.is_manual {
-            CronTrigger::Manual
-        } else {
-            CronTrigger::Schedule
-        },
+        trigger: if run.is_manual { CronTrigger::Manual } else { CronTrigger::Schedule },
         state: match run.phase {
             RunPhase::Waiting => CronRunState::Waiting,
             RunPhase::Running => CronRunState::Running,

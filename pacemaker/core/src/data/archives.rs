@@ -70,15 +70,8 @@ pub enum ArchiveEvent {
 
 impl LogCommand for RecordArchive {
     fn needs(&self) -> Option<Feature> {
-        let is_new = matches!(
-            *self.event,
-            ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_)
-        );
-        Some(if is_new {
-            Feature::ArchiveIndex
-        } else {
-            Feature::Archives
-        })
+        let is_new = matches!(*self.event, ArchiveEvent::Indexed(_) | ArchiveEvent::Found(_));
+        Some(if is_new { Feature::ArchiveIndex } else { Feature::Archives })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -96,9 +89,7 @@ impl LogCommand for RecordArchive {
             }
             ArchiveEvent::Found(chains) => {
                 let mut files = chains.iter().flat_map(|chain| &chain.files);
-                files
-                    .clone()
-                    .try_for_each(|file| change.state.check_stored(&file.content, &file.place))?;
+                files.clone().try_for_each(|file| change.state.check_stored(&file.content, &file.place))?;
                 files.try_for_each(|file| change.record_file(Some(file)))?;
                 None
             }
@@ -145,20 +136,13 @@ impl Archive {
                 self.chains.push(chain.clone());
                 self.head = Some(head.clone());
             }
-            ArchiveEvent::Log {
-                after,
-                file,
-                merges,
-                head,
-            } => {
+            ArchiveEvent::Log { after, file, merges, head } => {
                 let fits = self.head.as_ref() == Some(after);
                 if let Some(chain) = self.chains.last_mut().filter(|_| fits) {
                     chain.unmerged = chain.unmerged.saturating_add(1);
                     if *merges {
                         let merged = std::mem::take(&mut chain.unmerged).saturating_sub(1);
-                        chain
-                            .files
-                            .truncate(chain.files.len().saturating_sub(merged));
+                        chain.files.truncate(chain.files.len().saturating_sub(merged));
                     }
                     chain.files.push(file.clone());
                     self.head = Some(head.clone());
@@ -189,9 +173,7 @@ impl Backups {
         let is_old = |time: Timestamp| now.since(time) > RECOVERY_WINDOW;
         let is_expired = |first: &usize| match chains.get(*first..) {
             // A chain without changes ends early, but its data was current until the next one began.
-            Some(rest @ [_, next, ..]) => {
-                is_old(next.since()) || !self.is_protected && exceeds_limits(rest)
-            }
+            Some(rest @ [_, next, ..]) => is_old(next.since()) || !self.is_protected && exceeds_limits(rest),
             Some([last]) => self.schedule().is_none() && is_old(last.until()),
             Some([]) | None => false,
         };

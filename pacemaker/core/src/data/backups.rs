@@ -67,12 +67,7 @@ pub struct OrderBackup {
 impl OrderBackup {
     /// An order that involves no other service.
     pub const fn new(application: ApplicationId, service: ServiceName, task: BackupTask) -> Self {
-        Self {
-            application,
-            service,
-            task,
-            of: None,
-        }
+        Self { application, service, task, of: None }
     }
 }
 
@@ -114,12 +109,7 @@ impl LogCommand for OrderBackup {
 
     /// Repeating the request while the same action is running changes nothing.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            application,
-            service,
-            task,
-            of,
-        } = self;
+        let Self { application, service, task, of } = self;
         let state = &*change.state;
         let known = state.find_application(*application)?;
         // The only backups of a managed server itself are the files from before a takeover.
@@ -155,11 +145,7 @@ impl LogCommand for OrderBackup {
 
 impl Application {
     /// False if the same action is already running for the service. Refuses the order if another one is.
-    pub(super) fn is_new_order(
-        &self,
-        service: &ServiceName,
-        order: &BackupOrder,
-    ) -> Result<bool, Rejection> {
+    pub(super) fn is_new_order(&self, service: &ServiceName, order: &BackupOrder) -> Result<bool, Rejection> {
         let backups = self.backups.get(service);
         let Some(wanted) = backups.and_then(|backups| backups.wanted.as_ref()) else {
             return Ok(true);
@@ -181,12 +167,7 @@ impl Application {
 
 impl Transition<'_> {
     /// Gives an order its number and its author, and makes it the present one.
-    pub(crate) fn submit_order(
-        &mut self,
-        id: ApplicationId,
-        service: &ServiceName,
-        order: BackupOrder,
-    ) {
+    pub(crate) fn submit_order(&mut self, id: ApplicationId, service: &ServiceName, order: BackupOrder) {
         let by = self.by.clone();
         // Replaced data is kept under this number. A cluster that was recovered from an older copy must not reuse one.
         let keeps_replaced = self.state.supports(Feature::ReplacedData);
@@ -198,11 +179,7 @@ impl Transition<'_> {
         };
         if let Some(backups) = self.backups(id, service) {
             backups.orders = backups.orders.saturating_add(1).max(minimum);
-            backups.wanted = Some(BackupOrder {
-                order: backups.orders,
-                by,
-                ..order
-            });
+            backups.wanted = Some(BackupOrder { order: backups.orders, by, ..order });
             let number = backups.orders;
             self.begin_data_job(kind, id, service, Some(number));
         }
@@ -239,11 +216,7 @@ impl State {
     ///
     /// # Errors
     /// Says what is gone.
-    pub fn check_stored(
-        &self,
-        content: &PackageReference,
-        location: &BackupLocation,
-    ) -> Result<(), Rejection> {
+    pub fn check_stored(&self, content: &PackageReference, location: &BackupLocation) -> Result<(), Rejection> {
         match location {
             BackupLocation::Bucket { number, .. } if !self.buckets.known.contains_key(number) => {
                 Err(stale("backups are now kept in another bucket"))
@@ -260,14 +233,8 @@ impl State {
     }
 
     /// Refuses a restore that has no machine to run on.
-    pub(crate) fn check_restorable(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Result<(), Rejection> {
-        let silent = self
-            .silent_machine(application, service)
-            .filter(|_| self.supports(Feature::DataJobs));
+    pub(crate) fn check_restorable(&self, application: &Application, service: &ServiceName) -> Result<(), Rejection> {
+        let silent = self.silent_machine(application, service).filter(|_| self.supports(Feature::DataJobs));
         if let Some(reason) = silent {
             return Err(RejectionCode::NotOffered.with(reason));
         }
@@ -275,26 +242,16 @@ impl State {
     }
 
     /// Refuses a service whose files are being moved.
-    pub(super) fn check_not_moving(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Result<(), Rejection> {
+    pub(super) fn check_not_moving(&self, application: &Application, service: &ServiceName) -> Result<(), Rejection> {
         if !self.is_moving(application, service) {
             return Ok(());
         }
-        let reason = format!(
-            "`{service}` is being moved to another machine or upgraded: wait until it has finished"
-        );
+        let reason = format!("`{service}` is being moved to another machine or upgraded: wait until it has finished");
         Err(RejectionCode::Busy.with(reason))
     }
 
     /// The kind of an application's service with this name.
-    pub(crate) fn kind_by_name(
-        &self,
-        application: &Application,
-        name: &ServiceName,
-    ) -> Option<PluginName> {
+    pub(crate) fn kind_by_name(&self, application: &Application, name: &ServiceName) -> Option<PluginName> {
         let mut services = application.services.iter();
         let service = services.find(|one| one.name == *name)?;
         self.kind_of(application.id, service)
@@ -320,10 +277,7 @@ impl State {
         of: &ServiceReference,
     ) -> Result<(), Rejection> {
         let other = self.find_application(of.application)?;
-        let kinds = [
-            self.kind_by_name(application, service),
-            self.kind_by_name(other, &of.service),
-        ];
+        let kinds = [self.kind_by_name(application, service), self.kind_by_name(other, &of.service)];
         if kinds[0].is_none() || kinds[0] != kinds[1] {
             let reason = format!(
                 "`{service}` of `{}` and `{}` of `{}` are not services of the same kind",
@@ -345,10 +299,8 @@ impl State {
         if backup.is_stored() {
             return Ok(backup);
         }
-        let reason = format!(
-            "backup {} is next to the live data, and can only be restored in its place",
-            backup.number
-        );
+        let reason =
+            format!("backup {} is next to the live data, and can only be restored in its place", backup.number);
         Err(RejectionCode::Invalid.with(reason))
     }
 }

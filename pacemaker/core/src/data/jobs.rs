@@ -32,62 +32,28 @@ fn only_step(kind: JobKind) -> StepName {
 
 impl State {
     /// The running job of an order, or without a number, of a recovery.
-    pub fn job_of_order(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-        order: Option<u64>,
-    ) -> Option<JobId> {
+    pub fn job_of_order(&self, application: ApplicationId, service: &ServiceName, order: Option<u64>) -> Option<JobId> {
         let mut all = self.data_jobs.iter();
-        let found = all.find(|(_, one)| {
-            (one.orders.application, &one.orders.service, one.order)
-                == (application, service, order)
-        });
+        let found = all
+            .find(|(_, one)| (one.orders.application, &one.orders.service, one.order) == (application, service, order));
         found.map(|(id, _)| *id)
     }
 
     /// The running job that works on a service's data.
-    pub(crate) fn job_of_service(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<JobId> {
-        let matching = self
-            .data_jobs
-            .iter()
-            .filter(|(_, one)| one.service == *service);
-        matching.map(|(id, _)| *id).rfind(|id| {
-            self.job(*id)
-                .is_some_and(|job| job.application == application)
-        })
+    pub(crate) fn job_of_service(&self, application: ApplicationId, service: &ServiceName) -> Option<JobId> {
+        let matching = self.data_jobs.iter().filter(|(_, one)| one.service == *service);
+        matching.map(|(id, _)| *id).rfind(|id| self.job(*id).is_some_and(|job| job.application == application))
     }
 
     /// An order, unless it has ended.
-    pub fn pending_order(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-        order: u64,
-    ) -> Option<&BackupOrder> {
-        self.backups_of(application, service)?
-            .wanted
-            .as_ref()
-            .filter(|wanted| wanted.order == order)
+    pub fn pending_order(&self, application: ApplicationId, service: &ServiceName, order: u64) -> Option<&BackupOrder> {
+        self.backups_of(application, service)?.wanted.as_ref().filter(|wanted| wanted.order == order)
     }
 
     pub(super) fn order_of_job(&self, job: &DataJob) -> Option<DueBackup> {
-        let ServiceReference {
-            application,
-            service,
-        } = job.orders.clone();
-        let order = self
-            .pending_order(application, &service, job.order?)?
-            .clone();
-        Some(DueBackup {
-            application,
-            service,
-            order,
-        })
+        let ServiceReference { application, service } = job.orders.clone();
+        let order = self.pending_order(application, &service, job.order?)?.clone();
+        Some(DueBackup { application, service, order })
     }
 
     /// None while the work is in progress.
@@ -97,11 +63,7 @@ impl State {
         };
         let failure = match (job.order, &backups.ended) {
             (None, _) if backups.archive.pending_recovery().is_some() => return None,
-            (None, _) => backups
-                .archive
-                .recovery
-                .as_ref()
-                .and_then(|one| one.failure.clone()),
+            (None, _) => backups.archive.recovery.as_ref().and_then(|one| one.failure.clone()),
             (Some(order), Some(ended)) if ended.order == order => ended.failure.clone(),
             (Some(order), _) if order == backups.orders => return None,
             (Some(_), _) => Some("another operation took its place".to_owned()),
@@ -113,62 +75,31 @@ impl State {
     fn awaits_start(&self, id: JobId, job: &DataJob) -> bool {
         let is_backup = self.job(id).is_some_and(|job| job.kind == JobKind::Backup);
         !is_backup
-            && self
-                .applications
-                .get(&job.orders.application)
-                .is_some_and(|one| {
-                    self.is_resuming(one)
-                        && one
-                            .backups
-                            .get(&job.orders.service)
-                            .map(|backups| backups.orders)
-                            == job.order
-                })
+            && self.applications.get(&job.orders.application).is_some_and(|one| {
+                self.is_resuming(one) && one.backups.get(&job.orders.service).map(|backups| backups.orders) == job.order
+            })
     }
 }
 
 impl Transition<'_> {
     /// Begins the job for an order of a service, or without a number, for its recovery.
-    pub(super) fn begin_data_job(
-        &mut self,
-        kind: JobKind,
-        id: ApplicationId,
-        name: &ServiceName,
-        order: Option<u64>,
-    ) {
+    pub(super) fn begin_data_job(&mut self, kind: JobKind, id: ApplicationId, name: &ServiceName, order: Option<u64>) {
         let subject = || {
-            let (application, service) = self
-                .state
-                .owning_service(self.state.applications.get(&id)?, name)?;
-            let version = application
-                .current
-                .or_else(|| application.versions.keys().next_back().copied())?;
+            let (application, service) = self.state.owning_service(self.state.applications.get(&id)?, name)?;
+            let version = application.current.or_else(|| application.versions.keys().next_back().copied())?;
             Some((VersionTarget::new(application.id, version), service.clone()))
         };
-        let Some((target, service)) = subject().filter(|_| self.state.supports(Feature::DataJobs))
-        else {
+        let Some((target, service)) = subject().filter(|_| self.state.supports(Feature::DataJobs)) else {
             return;
         };
         // Hourly backups would push the deployments out of the history.
         self.state.jobs.retain(|_, JobRecord { job, .. }| {
-            job.application != target.application
-                || job.kind != JobKind::Backup
-                || !job.state.is_final()
+            job.application != target.application || job.kind != JobKind::Backup || !job.state.is_final()
         });
         if let Outcome::Job { job, .. } = self.add_job(kind, target, &[only_step(kind)]) {
             self.start_steps(job);
-            let orders = ServiceReference {
-                application: id,
-                service: name.clone(),
-            };
-            self.state.data_jobs.insert(
-                job,
-                DataJob {
-                    service,
-                    orders,
-                    order,
-                },
-            );
+            let orders = ServiceReference { application: id, service: name.clone() };
+            self.state.data_jobs.insert(job, DataJob { service, orders, order });
         }
     }
 
@@ -180,26 +111,17 @@ impl Transition<'_> {
             (result.is_err() || !self.state.awaits_start(*id, job)).then_some((*id, result))
         });
         for (id, result) in ended.collect::<Vec<_>>() {
-            let state = if result.is_ok() {
-                JobState::Succeeded
-            } else {
-                JobState::Failed
-            };
+            let state = if result.is_ok() { JobState::Succeeded } else { JobState::Failed };
             let step = self.state.job(id).map(|job| only_step(job.kind));
             let failure = step.zip(result.err());
-            let failure =
-                failure.map(|(step, message)| JobFailure::new(step, "service_failed", message));
+            let failure = failure.map(|(step, message)| JobFailure::new(step, "service_failed", message));
             self.state.data_jobs.remove(&id);
             self.end_run(id, state, failure);
         }
     }
 
     /// Aborts a job, unless the new data may be in use already.
-    pub(crate) fn abort_data_job(
-        &mut self,
-        id: JobId,
-        job: &DataJob,
-    ) -> Result<Outcome, Rejection> {
+    pub(crate) fn abort_data_job(&mut self, id: JobId, job: &DataJob) -> Result<Outcome, Rejection> {
         // The data is in place, and only the wait for the application ends.
         if self.state.result_of(job).is_some()
             && let Some(application) = self.application(job.orders.application)
@@ -221,20 +143,12 @@ impl Transition<'_> {
             );
             return Err(RejectionCode::VersionState.with(reason));
         }
-        let (
-            reason,
-            ServiceReference {
-                application,
-                service,
-            },
-        ) = (format!("job {id} was aborted"), &job.orders);
+        let (reason, ServiceReference { application, service }) = (format!("job {id} was aborted"), &job.orders);
         if let Some(due) = due {
             self.cancel_order(&due, &reason);
         } else if job.order.is_some() {
             self.cancel_switchover(*application, &reason);
-        } else if let Some(recovery) = self
-            .backups(*application, service)
-            .and_then(|one| one.archive.recovery.as_mut())
+        } else if let Some(recovery) = self.backups(*application, service).and_then(|one| one.archive.recovery.as_mut())
         {
             recovery.failure = Some(reason);
         }
@@ -245,18 +159,11 @@ impl Transition<'_> {
 
     /// Ends the work on the data of a node that is being removed, so that a restore elsewhere can begin.
     pub(crate) fn cancel_orders_on(&mut self, node: NodeId) {
-        let orders = self
-            .state
-            .data_jobs
-            .values()
-            .filter_map(|job| self.state.order_of_job(job));
+        let orders = self.state.data_jobs.values().filter_map(|job| self.state.order_of_job(job));
         let orders = orders.filter(|due| {
             // If a final backup fails after the loss, the deletion continues.
             !due.order.is_final_backup()
-                && self
-                    .state
-                    .node_of_data(due.application, &due.service)
-                    .is_some_and(|(at, _)| at == node)
+                && self.state.node_of_data(due.application, &due.service).is_some_and(|(at, _)| at == node)
         });
         for due in orders.collect::<Vec<_>>() {
             self.cancel_order(&due, &format!("node {node} was removed"));
@@ -271,9 +178,7 @@ impl Transition<'_> {
             && !order.is_switching()
             && let Some(backups) = self.backups(due.application, &due.service)
         {
-            backups
-                .discarded
-                .insert(order.import().unwrap_or(order.order));
+            backups.discarded.insert(order.import().unwrap_or(order.order));
         }
     }
 }

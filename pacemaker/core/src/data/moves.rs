@@ -73,9 +73,8 @@ impl LogCommand for MoveFiles {
         state.check_not_lost(application, &self.service)?;
         let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
         // The orders of a service also copy the files of a server that runs from an image.
-        let service_orders = state
-            .image_server(self.application, &self.service)
-            .and_then(|_| application.backups.get(&self.service));
+        let service_orders =
+            state.image_server(self.application, &self.service).and_then(|_| application.backups.get(&self.service));
         let mut orders = owner.backups.values().chain(service_orders);
         if owner.upgrade.is_some() || orders.any(|backups| backups.wanted.is_some()) {
             let name = &owner.name;
@@ -83,10 +82,7 @@ impl LogCommand for MoveFiles {
             return Err(RejectionCode::Busy.with(reason));
         }
         let Some(from) = owner.data_node.filter(|_| owner.current.is_some()) else {
-            return refuse(format!(
-                "`{}` does not have files on any node yet",
-                owner.name
-            ));
+            return refuse(format!("`{}` does not have files on any node yet", owner.name));
         };
         let name = state.describe_node(self.node);
         if from == self.node {
@@ -95,12 +91,8 @@ impl LogCommand for MoveFiles {
         check_responds(state, owner, from)?;
         check_target(state, owner, self.node)?;
         state.check_can_follow(application, owner)?;
-        let copy = owner
-            .file_standby
-            .copies()
-            .find(|copy| copy.node == self.node);
-        let (has_standby, owner, service) =
-            (owner.wanted_standby().is_some(), owner.id, service.clone());
+        let copy = owner.file_standby.copies().find(|copy| copy.node == self.node);
+        let (has_standby, owner, service) = (owner.wanted_standby().is_some(), owner.id, service.clone());
         if has_standby {
             change.begin_switchover(owner, self.node)?;
         } else {
@@ -116,10 +108,7 @@ impl LogCommand for MoveFiles {
                 },
             );
         }
-        let order = change
-            .state
-            .backups_of(owner, &service)
-            .map(|backups| backups.orders);
+        let order = change.state.backups_of(owner, &service).map(|backups| backups.orders);
         change.begin_data_job(JobKind::Move, owner, &service, order);
         Ok(Outcome::Done)
     }
@@ -129,9 +118,7 @@ impl LogCommand for MoveFiles {
 fn check_responds(state: &State, owner: &Application, from: NodeId) -> Result<(), Rejection> {
     if state.is_silent(from) {
         let advice = state.takeover_advice(owner).unwrap_or_else(|| {
-            format!(
-                "remove it (`pm node remove {from}`) and restore a backup (`pm service restore`)"
-            )
+            format!("remove it (`pm node remove {from}`) and restore a backup (`pm service restore`)")
         });
         let node = state.describe_node(from);
         let reason = format!("its machine does not respond: start {node} again, or {advice}");
@@ -146,9 +133,8 @@ fn check_target(state: &State, owner: &Application, node: NodeId) -> Result<(), 
     if !state.is_node(node) {
         Err(RejectionCode::NodeNotFound.with(format!("there is no node {node}")))
     } else if !state.can_take_files(owner, node) {
-        Err(RejectionCode::NotOffered.with(format!(
-            "{name} cannot run `{application}`: `pm node show {node}` shows its state and what it has"
-        )))
+        Err(RejectionCode::NotOffered
+            .with(format!("{name} cannot run `{application}`: `pm node show {node}` shows its state and what it has")))
     } else if owner.file_standby.former.contains_key(&node) {
         Err(RejectionCode::Busy.with(format!(
             "{name} still has the data of `{application}` from before the takeover: wait until that is kept as a backup"
@@ -174,18 +160,13 @@ impl State {
         let mut directories = owner.services.iter().filter(|one| one.is_directory());
         let found = directories.find(|one| server.is_some() || one.name == *name);
         found.map(|one| (owner, &one.name)).ok_or_else(|| {
-            let reason =
-                format!("`{name}` is not on a machine of the cluster, but on a separate server");
+            let reason = format!("`{name}` is not on a machine of the cluster, but on a separate server");
             RejectionCode::Invalid.with(reason)
         })
     }
 
     /// The node that has the data of a service, and the name of that data. None for a server from an offer.
-    pub fn node_of_data(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<(NodeId, String)> {
+    pub fn node_of_data(&self, application: ApplicationId, service: &ServiceName) -> Option<(NodeId, String)> {
         let application = self.applications.get(&application)?;
         let (owner, _) = self.owner_of_files(application, service).ok()?;
         let node = owner.data_node?;
@@ -195,26 +176,17 @@ impl State {
     /// True while the files of a service, or of its server, are moving to another node or being upgraded.
     pub(crate) fn is_moving(&self, application: &Application, service: &ServiceName) -> bool {
         let server = self.server_of(application.id, service);
-        let is_moving = |one: &Application| {
-            one.outgoing_move().is_some() || one.is_held && !one.has_holding_order()
-        };
+        let is_moving = |one: &Application| one.outgoing_move().is_some() || one.is_held && !one.has_holding_order();
         is_moving(application) || server.is_some_and(is_moving)
     }
 
     /// Refuses to move a server whose application could not get a release with the new address.
-    fn check_can_follow(
-        &self,
-        application: &Application,
-        server: &Application,
-    ) -> Result<(), Rejection> {
+    fn check_can_follow(&self, application: &Application, server: &Application) -> Result<(), Rejection> {
         let is_stuck = self.supports(Feature::LiveMoves)
             && server.id != application.id
-            && application
-                .data_node
-                .is_some_and(|node| self.is_draining(node))
+            && application.data_node.is_some_and(|node| self.is_draining(node))
             && application.current_version().is_some_and(|version| {
-                version.directories().next().is_some()
-                    && self.updated_credentials(application, version).is_none()
+                version.directories().next().is_some() && self.updated_credentials(application, version).is_none()
             });
         self.move_command(application).filter(|_| is_stuck).map_or(Ok(()), |command| {
 let reason = format!("`{}` cannot get the new address while its files are on a node that is being drained: run {command} first", application.name);
@@ -232,9 +204,7 @@ Err(RejectionCode::Busy.with(reason))
     /// because that part may already have changed the files.
     pub fn arrival_progress(&self, application: ApplicationId) -> MoveProgress {
         let application = self.applications.get(&application);
-        let Some((application, version)) =
-            application.and_then(|one| Some((one, one.current_version()?)))
-        else {
+        let Some((application, version)) = application.and_then(|one| Some((one, one.current_version()?))) else {
             return MoveProgress::Running;
         };
         if has_reached(self, application, version.number, Level::Healthy) {
@@ -251,10 +221,7 @@ Err(RejectionCode::Busy.with(reason))
         let failure = failing.seen.failure.as_ref();
         let reason = failure.map_or("it keeps exiting", |failure| &failure.message);
         let node = self.describe_node(failing.node);
-        MoveProgress::Failed(format!(
-            "`{}` does not start on {node}: {reason}",
-            application.name
-        ))
+        MoveProgress::Failed(format!("`{}` does not start on {node}: {reason}", application.name))
     }
 
     /// Refuses a node whose programs cannot read the data of a service's server, which has this version.
@@ -276,8 +243,7 @@ Err(RejectionCode::Busy.with(reason))
         };
         let plugin = &spec.runtime.plugin;
         // An image or a toolchain moves with its data.
-        let is_installed = spec.runtime.image().is_none()
-            && server.and_then(Application::live_toolchain).is_none();
+        let is_installed = spec.runtime.image().is_none() && server.and_then(Application::live_toolchain).is_none();
         let kind = servers().find(|kind| kind.runtime == plugin.as_str() && is_installed);
         let offered = node.node.description.runtimes.get(plugin);
         let offered = offered.map_or(&[][..], Vec::as_slice);
@@ -311,8 +277,7 @@ Err(RejectionCode::Busy.with(reason))
     pub(super) fn has_running_instance(&self, application: ApplicationId) -> bool {
         let current = self.current_version_of(application);
         current.is_some_and(|version| {
-            self.instances_of(version)
-                .any(|one| one.assigned && one.seen.state == InstanceState::Running)
+            self.instances_of(version).any(|one| one.assigned && one.seen.state == InstanceState::Running)
         })
     }
 }
@@ -332,14 +297,8 @@ impl RecordBackup {
                 application.is_held = false;
                 let backups = application.backups.get_mut(&self.service);
                 if let Some(wanted) = backups.and_then(|backups| backups.wanted.as_mut()) {
-                    let moves = Move {
-                        has_arrived: true,
-                        ..moves
-                    };
-                    wanted.kind = OrderKind::Move {
-                        moves,
-                        packed: None,
-                    };
+                    let moves = Move { has_arrived: true, ..moves };
+                    wanted.kind = OrderKind::Move { moves, packed: None };
                 }
             }
             return;
@@ -349,12 +308,8 @@ impl RecordBackup {
             && (moves.is_takeover
                 || change.state.arrival_progress(id) == MoveProgress::Running
                 || !change.state.nodes.contains_key(&moves.from));
-        let revert_message = (moves.has_arrived && !stays).then(|| {
-            format!(
-                ". It runs on {} again",
-                change.state.describe_node(moves.from)
-            )
-        });
+        let revert_message = (moves.has_arrived && !stays)
+            .then(|| format!(". It runs on {} again", change.state.describe_node(moves.from)));
         match &self.outcome {
             Ok(Some((content, location))) => change.rebind_files(id, moves.to, |wanted| {
                 let packed = Some(Backup::new(now, content.clone(), location.clone()));
@@ -372,11 +327,7 @@ impl RecordBackup {
         let is_packed = matches!(self.outcome, Ok(Some(_)));
         let keeps_replaced = change.state.supports(Feature::ReplacedData);
         if let Some(application) = change.application(id).filter(|_| !is_packed) {
-            application
-                .backups
-                .entry(self.service.clone())
-                .or_default()
-                .wanted = None;
+            application.backups.entry(self.service.clone()).or_default().wanted = None;
             application.is_held = application.has_holding_order();
             let backups = application.backups.entry(self.service.clone()).or_default();
             let failure = self.outcome.as_ref().err();
@@ -404,10 +355,7 @@ impl Transition<'_> {
             backups.wanted = Some(BackupOrder {
                 order: backups.orders,
                 by,
-                ..BackupOrder::new(OrderKind::Move {
-                    moves,
-                    packed: None,
-                })
+                ..BackupOrder::new(OrderKind::Move { moves, packed: None })
             });
         }
     }
@@ -439,10 +387,7 @@ impl Transition<'_> {
         let Some(version) = current.filter(|_| self.state.is_draining(node)) else {
             return;
         };
-        let (target, quantities) = (
-            VersionTarget::new(id, version.number),
-            version.quantities.clone(),
-        );
+        let (target, quantities) = (VersionTarget::new(id, version.number), version.quantities.clone());
         for (instance_type, quantity) in &quantities {
             for _ in 0..*quantity {
                 self.add_instance(target, instance_type, node, InstanceGoal::Registered);
@@ -453,9 +398,7 @@ impl Transition<'_> {
     /// Removes the instances of an application from all nodes but one.
     pub(super) fn unassign_except(&mut self, id: ApplicationId, to: NodeId) {
         let versions = self.state.versions_of(id);
-        let all: Vec<_> = versions
-            .flat_map(|version| version.instances.iter().copied())
-            .collect();
+        let all: Vec<_> = versions.flat_map(|version| version.instances.iter().copied()).collect();
         for instance in all {
             let elsewhere = self.state.instances.get(&instance);
             if elsewhere.is_some_and(|instance| instance.assigned && instance.node != to) {

@@ -41,19 +41,16 @@ impl State {
     }
 
     /// The advice for a service whose only machine does not respond.
-    pub(crate) fn silent_machine(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Option<String> {
+    pub(crate) fn silent_machine(&self, application: &Application, service: &ServiceName) -> Option<String> {
         let (owner, _) = self.owner_of_files(application, service).ok()?;
-        let node = owner.data_node.filter(|node| {
-            self.is_node(*node) && self.is_silent(*node) && owner.replication.is_none()
-        })?;
+        let node = owner
+            .data_node
+            .filter(|node| self.is_node(*node) && self.is_silent(*node) && owner.replication.is_none())?;
         let (application, service) = self.owning_service(application, service)?;
         let advice = self.takeover_advice(owner).unwrap_or_else(|| {
             let typed = self.typed(application.id);
-            let has_copy = self.copies_of(application, service).iter().any(|copy| copy.is_stored() && copy.survives(node));
+            let has_copy =
+                self.copies_of(application, service).iter().any(|copy| copy.is_stored() && copy.survives(node));
             let empty = if has_copy { "`" } else { " --empty`, because it has no backup" };
             let add = self.new_node_for(owner).map_or("add a machine that can run it, ", |_| "");
             format!("{add}run `pm node remove {node}` and then `pm service restore {typed} {service}{empty}")
@@ -107,21 +104,15 @@ self.typed(server.id), advice.unwrap_or_default()
     fn describe_data_job(&self, job: &DataJob) -> String {
         let service = &job.service;
         let starting = || {
-            format!(
-                "waiting for the application to start: `pm why {}` says more",
-                self.typed(job.orders.application)
-            )
+            format!("waiting for the application to start: `pm why {}` says more", self.typed(job.orders.application))
         };
         let Some(due) = self.order_of_job(job) else {
             let server = self.applications.get(&job.orders.application);
-            return match (
-                job.order,
-                server.and_then(|one| one.wanted_standby()?.destination),
-            ) {
+            return match (job.order, server.and_then(|one| one.wanted_standby()?.destination)) {
                 (None, _) => format!("replaying the archive of `{service}`"),
-                (_, Some(node)) => format!(
-                    "waiting for the standby of `{service}` on node {node} to catch up and take over"
-                ),
+                (_, Some(node)) => {
+                    format!("waiting for the standby of `{service}` on node {node} to catch up and take over")
+                }
                 (_, None) => starting(),
             };
         };
@@ -138,16 +129,10 @@ self.typed(server.id), advice.unwrap_or_default()
             (_, Some(OrderStage::Holding), _) if !self.is_stopped(due.application) => {
                 format!("waiting for the processes that use `{service}` to stop")
             }
-            (Some(moves), None, _) => format!(
-                "copying `{service}` to node {} while it is in use",
-                moves.to
-            ),
+            (Some(moves), None, _) => format!("copying `{service}` to node {} while it is in use", moves.to),
             (Some(_), ..) => "copying the last changes".to_owned(),
             (None, Some(_), _) => format!("putting the new data of `{service}` in place"),
-            (None, None, Some(backup)) => format!(
-                "loading the data that `{service}` had at {}",
-                backup.data_time()
-            ),
+            (None, None, Some(backup)) => format!("loading the data that `{service}` had at {}", backup.data_time()),
             (None, None, None) => format!("copying the data of `{service}`"),
         }
     }

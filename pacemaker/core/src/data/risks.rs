@@ -13,7 +13,8 @@ use crate::state::State;
 use crate::text::truncate_message;
 
 /// The way to get all backups off the machines.
-const USE_A_BUCKET: &str = "`pm cluster bucket s3://BUCKET --access-key NAME` keeps backups elsewhere, including the cluster's own";
+const USE_A_BUCKET: &str =
+    "`pm cluster bucket s3://BUCKET --access-key NAME` keeps backups elsewhere, including the cluster's own";
 /// The same for a cluster that has a bucket.
 const BACK_UP_CLUSTER: &str = "`pm cluster backup --every 1d` backs it up";
 /// The age at which a backup of the cluster no longer protects it, unless its schedule is slower.
@@ -31,37 +32,22 @@ impl DataRisk {
     /// The cost, followed by the advice.
     pub(crate) fn describe(&self) -> String {
         let advice = self.advice.as_ref();
-        advice.map_or_else(
-            || self.cost.clone(),
-            |advice| format!("{} {advice}", self.cost),
-        )
+        advice.map_or_else(|| self.cost.clone(), |advice| format!("{} {advice}", self.cost))
     }
 }
 
 impl State {
     /// The risk to a service's data. None if the loss of its machine would cost no data.
-    pub(crate) fn risk_of(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Option<DataRisk> {
+    pub(crate) fn risk_of(&self, application: &Application, service: &ServiceName) -> Option<DataRisk> {
         let copies = self.copies_of(application, service);
-        let (live, others) = copies
-            .split_first()
-            .filter(|(first, _)| first.kind == CopyKind::Live)?;
+        let (live, others) = copies.split_first().filter(|(first, _)| first.kind == CopyKind::Live)?;
         let (node, typed) = (*live.nodes.first()?, self.typed(application.id));
         let Some(fallback) = others.iter().find(|copy| copy.survives(node)) else {
-            let backups = if others.is_empty() {
-                "It has no backup"
-            } else {
-                "Its backups are only on the same machine"
-            };
+            let backups =
+                if others.is_empty() { "It has no backup" } else { "Its backups are only on the same machine" };
             return Some(DataRisk {
                 cost: format!("{backups}, so everything is lost with node {node}."),
-                advice: Some(format!(
-                    "{}.",
-                    self.second_copy_advice(application, service, node)
-                )),
+                advice: Some(format!("{}.", self.second_copy_advice(application, service, node))),
             });
         };
         if self.only_node_of_state() == Some(node) {
@@ -81,24 +67,19 @@ impl State {
         );
         let cost = match self.copies_of_cluster().first()?.nodes[..] {
             [first, second] if first == node || second == node => {
-                format!(
-                    "{cost} If the other pacemaker only stands by, run `pm cluster recover` there first."
-                )
+                format!("{cost} If the other pacemaker only stands by, run `pm cluster recover` there first.")
             }
             _ => cost,
         };
         let (owner, _) = self.owner_of_files(application, service).ok()?;
         let has_standby = self.standby_view(owner).is_some();
-        let advice = (!has_standby)
-            .then(|| format!("`pm service standby {typed} {service}` adds a standby."));
+        let advice = (!has_standby).then(|| format!("`pm service standby {typed} {service}` adds a standby."));
         Some(DataRisk { cost, advice })
     }
 
     /// The risk to data on the only pacemaker. Every command but `pm up --restore` would need that machine.
     fn risk_on_last_pacemaker(&self, node: NodeId, copies: &[DataCopy]) -> Option<DataRisk> {
-        let stored = copies
-            .iter()
-            .find(|copy| copy.is_stored() && copy.survives(node));
+        let stored = copies.iter().find(|copy| copy.is_stored() && copy.survives(node));
         Some(match stored {
             Some(copy) if self.cluster_backup_time().is_some() => DataRisk {
                 cost: format!(
@@ -124,8 +105,7 @@ impl State {
 
     /// True if a single voter is worth a warning, because the cluster once had more and the risk is not accepted.
     pub fn expects_redundancy(&self) -> bool {
-        (self.was_redundant || self.has_redundant_pacemakers())
-            && !self.cluster_backups.is_risk_accepted
+        (self.was_redundant || self.has_redundant_pacemakers()) && !self.cluster_backups.is_risk_accepted
     }
 
     /// The node that has the only live copy of the cluster's state.
@@ -141,25 +121,18 @@ impl State {
     }
 
     fn cluster_backup_advice(&self) -> &'static str {
-        self.buckets
-            .current
-            .map_or(USE_A_BUCKET, |_| BACK_UP_CLUSTER)
+        self.buckets.current.map_or(USE_A_BUCKET, |_| BACK_UP_CLUSTER)
     }
 
     /// The cost of losing a node for the cluster's state; none if another node has that too.
     pub(crate) fn risk_of_state(&self, node: NodeId) -> Option<String> {
         self.only_node_of_state().filter(|only| *only == node)?;
-        let state = format!(
-            "The cluster's state, with its code, settings, secrets and users, is only on node {node}"
-        );
+        let state = format!("The cluster's state, with its code, settings, secrets and users, is only on node {node}");
         Some(match self.cluster_backup_time() {
-            Some(at) => format!(
-                "{state}, and its last backup is from {at}: `pm up root@NEW --restore FILE` brings that back."
-            ),
-            None => format!(
-                "{state}, and has no backup. {}.",
-                self.cluster_backup_advice()
-            ),
+            Some(at) => {
+                format!("{state}, and its last backup is from {at}: `pm up root@NEW --restore FILE` brings that back.")
+            }
+            None => format!("{state}, and has no backup. {}.", self.cluster_backup_advice()),
         })
     }
 
@@ -181,15 +154,11 @@ impl State {
     /// The time of the first application or service that only one machine and no backup from before `at` knows of.
     pub(crate) fn first_addition_after(&self, at: Timestamp) -> Option<Timestamp> {
         self.only_node_of_state()?;
-        let lasting = self
-            .applications
-            .values()
-            .filter(|application| application.expires.is_none());
+        let lasting = self.applications.values().filter(|application| application.expires.is_none());
         let additions = lasting.filter_map(|application| {
             let services = &application.current_version()?.spec.services;
             let with_all = application.versions.values().filter(|version| {
-                let has =
-                    |name: &ServiceName| version.spec.services.iter().any(|own| own.name == *name);
+                let has = |name: &ServiceName| version.spec.services.iter().any(|own| own.name == *name);
                 services.iter().all(|service| has(&service.name))
             });
             with_all.map(|version| version.created).min()
@@ -205,16 +174,10 @@ impl State {
         let every = self.cluster_backups.every.unwrap_or(Span(0));
         let age_max = CLUSTER_BACKUP_AGE_MAX.max(Span(every.0.saturating_mul(2)));
         // A schedule makes a backup at once, which takes a while.
-        let is_overdue =
-            |added: Timestamp| every == Span(0) || now.since(added) > NEW_APPLICATION_GRACE;
-        (now.since(at) > age_max || self.first_addition_after(at).is_some_and(is_overdue)).then(
-            || {
-                format!(
-                    "The changes to the cluster since {at} are only on node {node}. {}.",
-                    self.cluster_backup_advice()
-                )
-            },
-        )
+        let is_overdue = |added: Timestamp| every == Span(0) || now.since(added) > NEW_APPLICATION_GRACE;
+        (now.since(at) > age_max || self.first_addition_after(at).is_some_and(is_overdue)).then(|| {
+            format!("The changes to the cluster since {at} are only on node {node}. {}.", self.cluster_backup_advice())
+        })
     }
 
     /// The services whose backups are all on the machine that has their data. One without backups is new, or its users
@@ -228,9 +191,7 @@ impl State {
                 && !others.iter().any(|copy| copy.survives(node))
                 && self.schedule_of(application, service).is_some()
             {
-                let names = by_remedy
-                    .entry((node, self.second_copy_advice(application, service, node)))
-                    .or_default();
+                let names = by_remedy.entry((node, self.second_copy_advice(application, service, node))).or_default();
                 names.push(format!("`{service}` of `{}`", application.name));
             }
         }
@@ -244,42 +205,24 @@ impl State {
     /// One sentence for each service whose live data is elsewhere, but whose backups are all on this node.
     pub(crate) fn backups_only_on(&self, node: NodeId) -> Vec<String> {
         let affected = self.all_backups().filter(|(application, service, _)| {
-            let (stored, current): (Vec<_>, Vec<_>) = self
-                .copies_of(application, service)
-                .into_iter()
-                .partition(DataCopy::is_stored);
+            let (stored, current): (Vec<_>, Vec<_>) =
+                self.copies_of(application, service).into_iter().partition(DataCopy::is_stored);
             let any_survives = |copies: &[DataCopy]| copies.iter().any(|copy| copy.survives(node));
-            !stored.is_empty()
-                && !any_survives(&stored)
-                && (current.is_empty() || any_survives(&current))
+            !stored.is_empty() && !any_survives(&stored) && (current.is_empty() || any_survives(&current))
         });
         affected
             .map(|(application, service, _)| {
-                format!(
-                    "The backups of `{service}` of `{}` are only on this node. {USE_A_BUCKET}.",
-                    application.name
-                )
+                format!("The backups of `{service}` of `{}` are only on this node. {USE_A_BUCKET}.", application.name)
             })
             .collect()
     }
 
     /// The command that makes a copy that survives this node.
-    fn second_copy_advice(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-        node: NodeId,
-    ) -> String {
-        let has_other_pacemaker = self
-            .nodes
-            .values()
-            .any(|one| one.node.id != node && one.has_role(Role::Pacemaker));
+    fn second_copy_advice(&self, application: &Application, service: &ServiceName, node: NodeId) -> String {
+        let has_other_pacemaker = self.nodes.values().any(|one| one.node.id != node && one.has_role(Role::Pacemaker));
         if self.buckets.current.is_none() && !has_other_pacemaker {
             return USE_A_BUCKET.to_owned();
         }
-        format!(
-            "`pm service backup {} {service}` makes a backup elsewhere",
-            self.typed(application.id)
-        )
+        format!("`pm service backup {} {service}` makes a backup elsewhere", self.typed(application.id))
     }
 }

@@ -76,34 +76,23 @@ pub enum UpgradeOutcome {
 
 impl LogCommand for UpgradeServer {
     fn needs(&self) -> Option<Feature> {
-        Some(
-            self.to
-                .map_or(Feature::ServerUpgrades, |_| Feature::Toolchains),
-        )
+        Some(self.to.map_or(Feature::ServerUpgrades, |_| Feature::Toolchains))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let verb = if self.undo {
-            "undid the upgrade of"
-        } else {
-            "upgraded"
-        };
+        let verb = if self.undo { "undid the upgrade of" } else { "upgraded" };
         let text = format!("{verb} the server of `{}`", self.service);
         Some(AuditMessage::application(self.application, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (now, by, service) = (change.now(), change.by.clone(), &self.service);
-        let server = change
-            .state
-            .upgradable(self.application, service, Some(self))?;
+        let server = change.state.upgradable(self.application, service, Some(self))?;
         let is_rolling = server.wanted_standby().is_some();
         let last = server.last_upgrade().filter(|(_, view)| now < view.expires);
         let undoes = last.filter(|_| self.undo).map(|(number, _)| number);
         if self.undo && undoes.is_none() {
-            let reason = format!(
-                "`{service}` has no data to go back to: it is only kept for a week after an upgrade"
-            );
+            let reason = format!("`{service}` has no data to go back to: it is only kept for a week after an upgrade");
             return Err(RejectionCode::Invalid.with(reason));
         }
         let node = server.data_node;
@@ -111,15 +100,8 @@ impl LogCommand for UpgradeServer {
             let reason = format!("the machine of `{}` does not respond", server.name);
             return Err(RejectionCode::NotOffered.with(reason));
         };
-        let fetches = if self.undo {
-            None
-        } else {
-            server.upgrade_target(self.to)
-        };
-        let serves = ServiceReference {
-            application: self.application,
-            service: service.clone(),
-        };
+        let fetches = if self.undo { None } else { server.upgrade_target(self.to) };
+        let serves = ServiceReference { application: self.application, service: service.clone() };
         let orders = server.backups.values().map(|orders| orders.orders).max();
         let mut upgrade = Upgrade {
             // A cluster that was recovered from an older copy must not reuse the number of old data.
@@ -187,18 +169,10 @@ impl LogCommand for RecordUpgrade {
             }
             (UpgradeStep::BackUp, _) if upgrade.fetches.is_some() || upgrade.is_rolling => {
                 let failure = change.state.failure_of_backup(&serves, upgrade.last_backup);
-                failure.or_else(|| {
-                    change
-                        .fetch(&serves, &mut upgrade)
-                        .err()
-                        .map(|refusal| refusal.message)
-                })
+                failure.or_else(|| change.fetch(&serves, &mut upgrade).err().map(|refusal| refusal.message))
             }
             (UpgradeStep::Fetch, _) => {
-                upgrade.step = change
-                    .state
-                    .find_application(self.server)?
-                    .step_after_fetch();
+                upgrade.step = change.state.find_application(self.server)?.step_after_fetch();
                 None
             }
             (_, UpgradeOutcome::Possible(versions)) if upgrade.fetches.is_some() => {
@@ -228,11 +202,7 @@ impl LogCommand for RecordUpgrade {
 impl Transition<'_> {
     /// Orders an ordinary backup. Going back needs none, because it changes no data, and must also work if the server
     /// does not run.
-    fn back_up_first(
-        &mut self,
-        serves: &ServiceReference,
-        upgrade: &mut Upgrade,
-    ) -> Result<(), String> {
+    fn back_up_first(&mut self, serves: &ServiceReference, upgrade: &mut Upgrade) -> Result<(), String> {
         if upgrade.undoes.is_some() {
             upgrade.step = UpgradeStep::Switch;
             return Ok(());
@@ -257,31 +227,24 @@ impl Transition<'_> {
         if from == to {
             let failure = match outcome {
                 UpgradeOutcome::Failed(reason) => Some(reason.clone()),
-                UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => {
-                    None
-                }
+                UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => None,
             };
             return self.end_upgrade(id, upgrade.order, failure);
         }
         let (is_swapped, failure) = match outcome {
             UpgradeOutcome::Serving(version) if *version != to => {
                 let reason = before.unwrap_or("the data was not replaced");
-                let reason =
-                    format!("PostgreSQL {version} runs again with its data, because {reason}");
+                let reason = format!("PostgreSQL {version} runs again with its data, because {reason}");
                 (false, Some(reason))
             }
             UpgradeOutcome::Failed(reason) => {
                 let first = before.map(|before| format!("{before}; then "));
                 (true, Some(first.unwrap_or_default() + reason))
             }
-            UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => {
-                (true, None)
-            }
+            UpgradeOutcome::Serving(_) | UpgradeOutcome::Possible(_) | UpgradeOutcome::Done => (true, None),
         };
         if is_swapped && let Some(server) = self.application(id) {
-            let has_toolchains = server
-                .current_version()
-                .is_some_and(|version| !version.spec.tools().is_empty());
+            let has_toolchains = server.current_version().is_some_and(|version| !version.spec.tools().is_empty());
             server.server_major = has_toolchains.then_some(to);
             self.record_replaced_data(id);
         }
@@ -397,8 +360,7 @@ impl State {
         let is_minor = self.supports(Feature::MinorUpdates)
             && request.is_some_and(|request| {
                 !request.undo
-                    && (request.to.is_none()
-                        || request.to == managed.live_toolchain().and(managed.server_major))
+                    && (request.to.is_none() || request.to == managed.live_toolchain().and(managed.server_major))
             });
         if is_minor {
             managed.check_ready_to_roll()?;
@@ -414,8 +376,7 @@ impl State {
         managed.check_standby_gone()?;
         let mut orders = managed.backups.values();
         if managed.upgrade.is_some() || orders.any(|one| one.wanted.is_some()) {
-            let reason =
-                format!("`{service}` is being upgraded or moved: wait until it has finished");
+            let reason = format!("`{service}` is being upgraded or moved: wait until it has finished");
             return Err(RejectionCode::Busy.with(reason));
         }
         Ok(managed)

@@ -57,27 +57,15 @@ impl Baseline {
         } else if let Some(message) = command.rules().audit(state) {
             subjects.extend(message.creates.or_else(|| names_of(message.scope)));
         }
-        if let Command::Define(Define {
-            operation: Operation::Transfer(DataSource::Published(original)),
-            ..
-        }) = command
+        if let Command::Define(Define { operation: Operation::Transfer(DataSource::Published(original)), .. }) = command
         {
             subjects.extend(names_of(Scope::Application(*original)));
         }
-        let returning = if let Command::ReturnToPoint(command) = command {
-            Some(*command)
-        } else {
-            None
-        };
+        let returning = if let Command::ReturnToPoint(command) = command { Some(*command) } else { None };
         for (workspace, name) in subjects {
-            if !known
-                .iter()
-                .any(|one| one.workspace == workspace && one.name.is_same(name.as_str()))
-            {
-                let (current, job) = state
-                    .deployed_to(&workspace, &name)
-                    .map(|one| (one.current, one.job))
-                    .unwrap_or_default();
+            if !known.iter().any(|one| one.workspace == workspace && one.name.is_same(name.as_str())) {
+                let (current, job) =
+                    state.deployed_to(&workspace, &name).map(|one| (one.current, one.job)).unwrap_or_default();
                 known.push(Self {
                     running: state.definition(&workspace, &name),
                     workspace,
@@ -96,9 +84,7 @@ impl Baseline {
             Some(application) => self.effects(state, application, reports),
             None => self.running.differences(&Definition::default()),
         };
-        let differences = effects
-            .into_iter()
-            .map(|effect| effect.on(&self.workspace, &self.name));
+        let differences = effects.into_iter().map(|effect| effect.on(&self.workspace, &self.name));
         differences.collect()
     }
 
@@ -120,25 +106,12 @@ impl Baseline {
         notes.collect()
     }
 
-    fn effects(
-        &self,
-        state: &State,
-        application: &Application,
-        reports: &NodeReports,
-    ) -> Vec<Effect> {
-        let job = state
-            .running_job(application)
-            .map(|record| &record.job)
-            .filter(|job| Some(job.id) != self.job);
+    fn effects(&self, state: &State, application: &Application, reports: &NodeReports) -> Vec<Effect> {
+        let job = state.running_job(application).map(|record| &record.job).filter(|job| Some(job.id) != self.job);
         let started = job.and_then(|job| application.versions.get(&job.version_number));
-        let switches =
-            job.is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Promote));
-        let next = started
-            .filter(|_| switches)
-            .or_else(|| application.current_version());
-        let mut wanted = next
-            .into_iter()
-            .fold(state.definition_of(application), Definition::rolled_back);
+        let switches = job.is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Promote));
+        let next = started.filter(|_| switches).or_else(|| application.current_version());
+        let mut wanted = next.into_iter().fold(state.definition_of(application), Definition::rolled_back);
         let mut notes = self.transfer_effects(state, application, &mut wanted);
         notes.extend(self.protection_effects(state, application, &mut wanted));
         let mut effects = self.running.differences(&wanted);
@@ -146,34 +119,17 @@ impl Baseline {
         effects.extend(notes);
         effects.extend(self.kept_versions(state, application, &wanted));
         // The rules of commands apply at once, and stay if the release fails.
-        let meanwhile = Definition {
-            access: wanted.access.clone(),
-            ..self.running.clone()
-        };
+        let meanwhile = Definition { access: wanted.access.clone(), ..self.running.clone() };
         effects.extend(super::operations::union(
             opened_access(&self.running, &wanted),
             opened_access(&self.running, &meanwhile),
         ));
-        effects.extend(endangered_data(
-            &self.running,
-            &wanted,
-            &state.typed(application.id),
-        ));
-        let current = self
-            .current
-            .and_then(|number| application.versions.get(&number));
+        effects.extend(endangered_data(&self.running, &wanted, &state.typed(application.id)));
+        let current = self.current.and_then(|number| application.versions.get(&number));
         if let Some((current, next)) = current.zip(next) {
-            let change = ReleaseChange {
-                state,
-                application,
-                current,
-                next,
-            };
+            let change = ReleaseChange { state, application, current, next };
             let starts = started.filter(|one| one.goal == VersionGoal::Running || switches);
-            let starts = ReleaseChange {
-                next: starts.unwrap_or(next),
-                ..change
-            };
+            let starts = ReleaseChange { next: starts.unwrap_or(next), ..change };
             if self.returning.is_none() {
                 effects.extend(starts.revived_secrets());
             }
@@ -192,18 +148,10 @@ impl Baseline {
     }
 
     /// The effects that only a protected application has.
-    fn protection_effects(
-        &self,
-        state: &State,
-        application: &Application,
-        wanted: &mut Definition,
-    ) -> Vec<Effect> {
-        let point = self
-            .returning
-            .and_then(|command| Some((application.point(command.point)?, !command.keeps_data)));
-        let mut effects = point.map_or_else(Vec::new, |point| {
-            state.return_effects(application, point, &self.running, wanted)
-        });
+    fn protection_effects(&self, state: &State, application: &Application, wanted: &mut Definition) -> Vec<Effect> {
+        let point = self.returning.and_then(|command| Some((application.point(command.point)?, !command.keeps_data)));
+        let mut effects =
+            point.map_or_else(Vec::new, |point| state.return_effects(application, point, &self.running, wanted));
         if application.protection.is_some() {
             effects.extend(silenced_channels(&self.running, wanted));
         }
@@ -211,12 +159,7 @@ impl Baseline {
     }
 
     /// Completes `wanted` with what follows a copy of data, and describes that copy.
-    fn transfer_effects(
-        &self,
-        state: &State,
-        application: &Application,
-        wanted: &mut Definition,
-    ) -> Vec<Effect> {
+    fn transfer_effects(&self, state: &State, application: &Application, wanted: &mut Definition) -> Vec<Effect> {
         let mut effects = Vec::new();
         if state.is_being_published(application.id) {
             wanted.domains.clear();
@@ -232,39 +175,26 @@ impl Baseline {
                     Some(Risk::RequestsWait),
                 ));
             }
-            let others = wanted
-                .used_services()
-                .filter(|one| one.plugin.as_str() != PARAMETERS && !copied.contains(&one.name));
+            let others =
+                wanted.used_services().filter(|one| one.plugin.as_str() != PARAMETERS && !copied.contains(&one.name));
             effects.extend(others.map(|one| {
-                Effect::note(
-                    format!("the data of `{}` cannot be copied", one.name),
-                    Some(Risk::LosesData),
-                )
+                Effect::note(format!("the data of `{}` cannot be copied", one.name), Some(Risk::LosesData))
             }));
-            effects.extend(wanted.repository.iter().map(|_| {
-                Effect::note(
-                    "its repository stays connected to it, not to the copy",
-                    None,
-                )
-            }));
+            effects.extend(
+                wanted
+                    .repository
+                    .iter()
+                    .map(|_| Effect::note("its repository stays connected to it, not to the copy", None)),
+            );
         }
         effects.extend(self.target_effects(state, application, wanted));
         effects
     }
 
     /// The same for the application that gets the data.
-    fn target_effects(
-        &self,
-        state: &State,
-        application: &Application,
-        wanted: &mut Definition,
-    ) -> Vec<Effect> {
+    fn target_effects(&self, state: &State, application: &Application, wanted: &mut Definition) -> Vec<Effect> {
         let mut effects = Vec::new();
-        let Some(transfer) = state
-            .transfers
-            .get(&application.id)
-            .filter(|one| Some(one.job) != self.job)
-        else {
+        let Some(transfer) = state.transfers.get(&application.id).filter(|one| Some(one.job) != self.job) else {
             return effects;
         };
         wanted.stopped = transfer.on_success;
@@ -281,16 +211,10 @@ impl Baseline {
         }
         if transfer.source == DataSource::FinalBackups {
             let empty = wanted.used_services().filter(|one| {
-                one.has_data()
-                    && state
-                        .backup_for(application.id, &one.name, BackupReason::Deletion)
-                        .is_none()
+                one.has_data() && state.backup_for(application.id, &one.name, BackupReason::Deletion).is_none()
             });
             effects.extend(empty.map(|one| {
-                Effect::note(
-                    format!("`{}` has no backup, and starts empty", one.name),
-                    Some(Risk::LosesData),
-                )
+                Effect::note(format!("`{}` has no backup, and starts empty", one.name), Some(Risk::LosesData))
             }));
         }
         let routes = wanted
@@ -299,10 +223,7 @@ impl Baseline {
             .filter_map(|route| Some((&route.path, route.application.as_ref()?)));
         let dead = routes.filter(|(_, other)| state.deployed_to(&self.workspace, other).is_none());
         effects.extend(dead.map(|(path, other)| {
-            Effect::note(
-                format!("{path} leads to `{other}`, which is not in this workspace"),
-                None,
-            )
+            Effect::note(format!("{path} leads to `{other}`, which is not in this workspace"), None)
         }));
         effects
     }
@@ -324,25 +245,15 @@ impl State {
             Baseline::record(&mut baselines, &self, command);
             outcome = self.apply_next(command, now)?;
         }
-        let effects = baselines
-            .iter()
-            .flat_map(|baseline| baseline.compare(&self, reports));
+        let effects = baselines.iter().flat_map(|baseline| baseline.compare(&self, reports));
         let comparison: Vec<Difference> = effects.collect();
         let Outcome::Job { application, .. } = outcome else {
-            return Ok(Rehearsal {
-                comparison,
-                of_job: None,
-            });
+            return Ok(Rehearsal { comparison, of_job: None });
         };
         // The viewers of a job must not learn about another workspace.
         let (workspace, _) = self.scope_names(Scope::Application(application));
-        let own = comparison
-            .iter()
-            .filter(|effect| Some(&effect.workspace) == workspace.as_ref());
-        Ok(Rehearsal {
-            of_job: Some(own.cloned().collect()),
-            comparison,
-        })
+        let own = comparison.iter().filter(|effect| Some(&effect.workspace) == workspace.as_ref());
+        Ok(Rehearsal { of_job: Some(own.cloned().collect()), comparison })
     }
 
     /// Applies a command to a copy of the state, as if it were the next in the log.
@@ -355,8 +266,6 @@ impl State {
     }
 
     pub(super) fn is_being_published(&self, id: ApplicationId) -> bool {
-        self.transfers
-            .values()
-            .any(|one| one.source == DataSource::Published(id))
+        self.transfers.values().any(|one| one.source == DataSource::Published(id))
     }
 }

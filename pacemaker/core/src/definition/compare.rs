@@ -40,12 +40,7 @@ impl Effect {
 
     /// An effect on files, data or requests.
     pub(super) fn note(text: impl Into<String>, risk: Option<Risk>) -> Self {
-        Self {
-            part: Part::Other,
-            name: String::new(),
-            text: text.into(),
-            risk,
-        }
+        Self { part: Part::Other, name: String::new(), text: text.into(), risk }
     }
 }
 
@@ -62,28 +57,16 @@ struct Facts(BTreeMap<(Part, String), Fact>);
 
 impl Facts {
     fn add(&mut self, part: Part, name: impl std::fmt::Display, value: impl Serialize) {
-        self.0
-            .entry((part, name.to_string()))
-            .or_default()
-            .values
-            .push(json!(value));
+        self.0.entry((part, name.to_string())).or_default().values.push(json!(value));
     }
 
-    fn add_all(
-        &mut self,
-        part: Part,
-        all: impl IntoIterator<Item = (impl std::fmt::Display, impl Serialize)>,
-    ) {
+    fn add_all(&mut self, part: Part, all: impl IntoIterator<Item = (impl std::fmt::Display, impl Serialize)>) {
         for (name, value) in all {
             self.add(part, name, value);
         }
     }
 
-    fn show(
-        &mut self,
-        part: Part,
-        all: impl IntoIterator<Item = (impl std::fmt::Display, impl std::fmt::Display)>,
-    ) {
+    fn show(&mut self, part: Part, all: impl IntoIterator<Item = (impl std::fmt::Display, impl std::fmt::Display)>) {
         for (name, value) in all {
             self.0.entry((part, name.to_string())).or_default().shown = Some(value.to_string());
         }
@@ -112,49 +95,23 @@ impl Facts {
 
         let mut facts = Self::default();
         for (of, values) in overrides {
-            facts.show(
-                Part::Override,
-                values
-                    .iter()
-                    .map(|(key, value)| (format!("{of}/{key}"), value)),
-            );
+            facts.show(Part::Override, values.iter().map(|(key, value)| (format!("{of}/{key}"), value)));
         }
         facts.add_all(Part::Variable, variables);
         facts.show(Part::Quantity, quantities);
-        facts.add_all(
-            Part::Service,
-            services
-                .iter()
-                .chain(definition.used_services())
-                .map(|one| (&one.name, one)),
-        );
+        facts.add_all(Part::Service, services.iter().chain(definition.used_services()).map(|one| (&one.name, one)));
         facts.add_all(Part::KeptPath, keep.iter().map(|path| (path, "command")));
-        facts.add_all(
-            Part::KeptPath,
-            definition.kept_paths().iter().map(|path| (path, "release")),
-        );
+        facts.add_all(Part::KeptPath, definition.kept_paths().iter().map(|path| (path, "release")));
         facts.add_all(Part::Domain, domains);
         facts.add_access(access);
-        facts.add_all(
-            Part::Access,
-            maintenance.iter().map(|one| ("maintenance", one)),
-        );
+        facts.add_all(Part::Access, maintenance.iter().map(|one| ("maintenance", one)));
         facts.add_all(Part::ErrorPage, error_pages);
         facts.add_all(Part::Cron, crons);
         facts.add_all(Part::LogDrain, drains.iter().cloned());
-        facts.add_all(
-            Part::Channel,
-            channels.iter().map(|one| (&one.receiver, one)),
-        );
-        facts.add_all(
-            Part::Repository,
-            repository.iter().map(|one| (&one.url, one)),
-        );
+        facts.add_all(Part::Channel, channels.iter().map(|one| (&one.receiver, one)));
+        facts.add_all(Part::Repository, repository.iter().map(|one| (&one.url, one)));
         facts.add_all(Part::Previews, &previews.variables);
-        facts.add_all(
-            Part::Previews,
-            previews.scrub.iter().map(|one| ("scrubbing command", one)),
-        );
+        facts.add_all(Part::Previews, previews.scrub.iter().map(|one| ("scrubbing command", one)));
         let state = stopped.map_or("running", Stopped::describe);
         facts.show(Part::State, [("", state)]);
         if let Some(code) = code {
@@ -189,24 +146,12 @@ impl Facts {
 
     fn add_access(
         &mut self,
-        AccessRules {
-            networks,
-            passwords,
-            login,
-            blocked,
-            open_paths,
-            preflights,
-        }: &AccessRules,
+        AccessRules { networks, passwords, login, blocked, open_paths, preflights }: &AccessRules,
     ) {
+        self.add_all(Part::Access, networks.iter().map(|one| (format!("allow {one}"), ())));
         self.add_all(
             Part::Access,
-            networks.iter().map(|one| (format!("allow {one}"), ())),
-        );
-        self.add_all(
-            Part::Access,
-            passwords
-                .iter()
-                .map(|(user, signature)| (format!("password of {user}"), signature)),
+            passwords.iter().map(|(user, signature)| (format!("password of {user}"), signature)),
         );
         self.add_all(Part::Access, login.then_some(("login", ())));
         let blocked = blocked.iter().map(|one| (format!("block {one}"), ()));
@@ -216,15 +161,7 @@ impl Facts {
     }
 
     fn add_code(&mut self, code: &Code, other: &Definition) {
-        let Code {
-            manifest: _,
-            source: _,
-            package,
-            revision,
-            has_sandbox,
-            spec,
-            workspace_secrets,
-        } = code;
+        let Code { manifest: _, source: _, package, revision, has_sandbox, spec, workspace_secrets } = code;
         let VersionSpec {
             application: _,
             home,
@@ -239,19 +176,10 @@ impl Facts {
             instance_types,
             services,
         } = &**spec;
-        self.add(
-            Part::Code,
-            "",
-            (code.id(), package, has_sandbox, home, logs),
-        );
+        self.add(Part::Code, "", (code.id(), package, has_sandbox, home, logs));
         self.show(
             Part::Code,
-            [(
-                "",
-                revision
-                    .as_ref()
-                    .map_or_else(|| code.id(), |one| format!("commit {:.8}", one.commit)),
-            )],
+            [("", revision.as_ref().map_or_else(|| code.id(), |one| format!("commit {:.8}", one.commit)))],
         );
         self.add_all(Part::InheritedVariable, workspace_secrets);
         for mut spec in instance_types.iter().cloned() {
@@ -259,9 +187,7 @@ impl Facts {
             for service in services {
                 let opening = format!("${{{{services.{}.", service.name);
                 let refer = |template: &String| template.replace('}', "}}").replace('{', &opening);
-                spec.env.retain(|name, value| {
-                    service.env.get(name).map(refer).as_ref() != Some(&*value)
-                });
+                spec.env.retain(|name, value| service.env.get(name).map(refer).as_ref() != Some(&*value));
             }
             self.add_type(spec, other);
         }
@@ -272,80 +198,40 @@ impl Facts {
         if let Program::Image(image) = &mut spec.runtime.program {
             self.show(Part::Image, [(&name, &image.source)]);
             self.add(Part::Image, &name, &image.source);
-            self.add_all(
-                Part::Volume,
-                image
-                    .volumes
-                    .drain(..)
-                    .map(|one| (format!("{name}:{}", one.path), one.name)),
-            );
-            image.source = ImageSource::Registry {
-                reference: String::new(),
-                digest: None,
-            };
+            self.add_all(Part::Volume, image.volumes.drain(..).map(|one| (format!("{name}:{}", one.path), one.name)));
+            image.source = ImageSource::Registry { reference: String::new(), digest: None };
         }
-        self.add_all(
-            Part::Domain,
-            spec.hostnames.drain(..).map(|one| (one, &name)),
-        );
-        self.add_all(
-            Part::Cron,
-            spec.crons
-                .drain(..)
-                .map(|one| (format!("{name}/{}", one.name), one)),
-        );
+        self.add_all(Part::Domain, spec.hostnames.drain(..).map(|one| (one, &name)));
+        self.add_all(Part::Cron, spec.crons.drain(..).map(|one| (format!("{name}/{}", one.name), one)));
         if other.instance_type(&name).is_some() {
             self.add_all(
                 Part::InheritedVariable,
-                std::mem::take(&mut spec.env)
-                    .into_iter()
-                    .map(|(key, value)| (key, (&name, value))),
+                std::mem::take(&mut spec.env).into_iter().map(|(key, value)| (key, (&name, value))),
             );
             (spec.quantity, spec.placement.node) = (0, None);
             let keys = json!(spec);
-            let keys = keys
-                .as_object()
-                .into_iter()
-                .flatten()
-                .filter(|(_, value)| !value.is_null());
-            self.add_all(
-                Part::Process,
-                keys.map(|(key, value)| (format!("{name}/{key}"), value)),
-            );
+            let keys = keys.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+            self.add_all(Part::Process, keys.map(|(key, value)| (format!("{name}/{key}"), value)));
         }
     }
 }
 
 fn label(part: Part, name: &str) -> String {
-    if name.is_empty() {
-        part.to_string()
-    } else {
-        format!("{part} `{name}`")
-    }
+    if name.is_empty() { part.to_string() } else { format!("{part} `{name}`") }
 }
 
 fn compare(Facts(before): Facts, Facts(after): Facts) -> Vec<Effect> {
-    let keys: BTreeSet<_> = before
-        .keys()
-        .chain(after.keys())
-        .filter(|key| before.get(key) != after.get(key))
-        .collect();
+    let keys: BTreeSet<_> = before.keys().chain(after.keys()).filter(|key| before.get(key) != after.get(key)).collect();
     let effects = keys.into_iter().map(|key| {
-        let change =
-            match [&before, &after].map(|facts| facts.get(key).map(|fact| fact.shown.as_ref())) {
-                [Some(Some(old)), Some(Some(new))] if old != new => format!("{old} → {new}"),
-                [None, Some(Some(new))] => new.clone(),
-                [None, _] => "added".to_owned(),
-                [_, None] => "removed".to_owned(),
-                [Some(_), Some(_)] => "changed".to_owned(),
-            };
+        let change = match [&before, &after].map(|facts| facts.get(key).map(|fact| fact.shown.as_ref())) {
+            [Some(Some(old)), Some(Some(new))] if old != new => format!("{old} → {new}"),
+            [None, Some(Some(new))] => new.clone(),
+            [None, _] => "added".to_owned(),
+            [_, None] => "removed".to_owned(),
+            [Some(_), Some(_)] => "changed".to_owned(),
+        };
         let (part, name) = key.clone();
-        Effect {
-            text: format!("{}: {change}", label(part, &name)),
-            part,
-            name,
-            risk: None,
-        }
+        Effect { text: format!("{}: {change}", label(part, &name)), part, name, risk: None }
     });
     effects.collect()
 }
@@ -369,10 +255,7 @@ impl Definition {
     pub(crate) fn summarize(&self, wanted: &Self) -> String {
         let mut effects = self.differences(wanted);
         effects.retain(|one| ![Part::Process, Part::InheritedVariable].contains(&one.part));
-        let labels: Vec<String> = effects
-            .iter()
-            .map(|one| label(one.part, &one.name))
-            .collect();
+        let labels: Vec<String> = effects.iter().map(|one| label(one.part, &one.name)).collect();
         truncate_message(&format!("changed {}", labels.join(", ")))
     }
 }

@@ -31,10 +31,8 @@ impl State {
         operation: Operation,
     ) -> Result<Define, Rejection> {
         let before = self.definition(workspace, name);
-        let has_new_paths = wanted
-            .keep
-            .iter()
-            .any(|path| !before.keep.contains(path) && !path.is_in(before.kept_paths()));
+        let has_new_paths =
+            wanted.keep.iter().any(|path| !before.keep.contains(path) && !path.is_in(before.kept_paths()));
         let is_changed = has_new_paths
             || (&wanted.code, &wanted.overrides, &wanted.services)
                 != (&before.code, &before.overrides, &before.services);
@@ -64,12 +62,7 @@ impl State {
         };
         let mut spec = read_manifest(&code.manifest, &definition.overrides)?.spec;
         for new in &mut spec.instance_types {
-            if let Some(old) = code
-                .spec
-                .instance_types
-                .iter()
-                .find(|old| old.name == new.name)
-            {
+            if let Some(old) = code.spec.instance_types.iter().find(|old| old.name == new.name) {
                 new.pin_like(old);
             }
         }
@@ -78,9 +71,7 @@ impl State {
         }
         spec.add_services(&definition.services);
         if !self.supports(Feature::Toolchains) {
-            spec.services
-                .iter_mut()
-                .for_each(|service| service.version = None);
+            spec.services.iter_mut().for_each(|service| service.version = None);
         }
         let before: Vec<_> = code.spec.tools().into_iter().cloned().collect();
         self.fit_tools(&mut spec, &before, Inheritance::SamePackage);
@@ -88,8 +79,7 @@ impl State {
             self.fetch_missing_languages(&mut spec);
         }
         self.drop_hostnames(workspace, &mut spec);
-        spec.add_kept_paths(&[&code.spec.keep, kept, &definition.keep].concat())
-            .map_err(invalid)?;
+        spec.add_kept_paths(&[&code.spec.keep, kept, &definition.keep].concat()).map_err(invalid)?;
         if code.spec.overlaps_on_uploads() {
             spec.allow_overlap_on_uploads();
         }
@@ -99,11 +89,7 @@ impl State {
 
     /// Removes the manifest's hostnames and TCP ports in a workspace that allows none, so that one manifest works in all
     /// workspaces. Those of a preview belong to the application that the pull request changes.
-    pub fn drop_hostnames(
-        &self,
-        workspace: &WorkspaceStub,
-        spec: &mut VersionSpec,
-    ) -> Option<Notice> {
+    pub fn drop_hostnames(&self, workspace: &WorkspaceStub, spec: &mut VersionSpec) -> Option<Notice> {
         let found = self.workspace_by_stub(workspace)?;
         if !found.policy.forbids_domains && !found.tags.contains_key(PREVIEW_OF) {
             return None;
@@ -111,12 +97,7 @@ impl State {
         let dropped: usize = spec
             .instance_types
             .iter_mut()
-            .map(|one| {
-                one.hostnames
-                    .drain(..)
-                    .count()
-                    .saturating_add(one.rules.tcp.drain(..).count())
-            })
+            .map(|one| one.hostnames.drain(..).count().saturating_add(one.rules.tcp.drain(..).count()))
             .sum();
         (dropped > 0 && found.policy.forbids_domains).then(|| {
         let message = format!("workspace `{workspace}` allows no custom domains, so the manifest's `hostnames` and `tcp` ports are left out");
@@ -131,14 +112,8 @@ impl State {
 /// If they do not fit it.
 pub fn read_manifest(text: &str, overrides: &Overrides) -> Result<CheckedManifest, Rejection> {
     manifest::parse_with(text, overrides).map_err(|faults| {
-        let faults: Vec<String> = faults
-            .iter()
-            .map(|fault| format!("`{}`: {}", fault.path, fault.message))
-            .collect();
-        invalid(format!(
-            "the values of `pm set` do not fit the manifest: {}",
-            faults.join("; ")
-        ))
+        let faults: Vec<String> = faults.iter().map(|fault| format!("`{}`: {}", fault.path, fault.message)).collect();
+        invalid(format!("the values of `pm set` do not fit the manifest: {}", faults.join("; ")))
     })
 }
 
@@ -147,12 +122,7 @@ impl Definition {
     ///
     /// # Errors
     /// If the key cannot be overridden, or the type does not exist.
-    pub fn set(
-        &mut self,
-        of: &InstanceTypeName,
-        key: &str,
-        value: Option<&str>,
-    ) -> Result<(), Rejection> {
+    pub fn set(&mut self, of: &InstanceTypeName, key: &str, value: Option<&str>) -> Result<(), Rejection> {
         let key = canonical_key(key, value.unwrap_or_default()).map_err(invalid)?;
         if value.is_some() && !self.overrides.contains_key(of) {
             self.check_type(of)?;
@@ -171,18 +141,13 @@ impl Definition {
             return Ok(());
         }
         let names: Vec<&str> = self.types().map(|one| one.name.as_str()).collect();
-        Err(RejectionCode::InstanceTypeNotFound.with(format!(
-            "there is no instance type `{name}`; the application has {}",
-            names.join(", ")
-        )))
+        Err(RejectionCode::InstanceTypeNotFound
+            .with(format!("there is no instance type `{name}`; the application has {}", names.join(", "))))
     }
 
     /// The types that run the repository of an image, or else the only type with an image from a registry.
     pub fn types_for_image(&self, image: &str) -> Vec<InstanceTypeName> {
-        let mut all: Vec<_> = self
-            .types()
-            .filter_map(|one| Some((&one.name, one.image_reference()?)))
-            .collect();
+        let mut all: Vec<_> = self.types().filter_map(|one| Some((&one.name, one.image_reference()?))).collect();
         if all.len() > 1 {
             all.retain(|(_, known)| repository(known) == repository(image));
         }
@@ -195,19 +160,13 @@ impl Definition {
     /// If the name is not valid, or the type runs no image from a registry.
     pub fn set_image(&mut self, of: &InstanceTypeName, image: &str) -> Result<(), Rejection> {
         if !is_reference(image) {
-            return Err(invalid(format!(
-                "`{image:.100}` is not the name of an image"
-            )));
+            return Err(invalid(format!("`{image:.100}` is not the name of an image")));
         }
         let refusal = || invalid(format!("`{of}` runs no image from a registry"));
         let code = self.code.as_mut().ok_or_else(refusal)?;
         code.manifest = manifest::with_image(&code.manifest, of, image).ok_or_else(refusal)?;
         code.package = None;
-        code.spec
-            .instance_types
-            .iter_mut()
-            .filter(|one| one.name == *of)
-            .for_each(InstanceTypeSpec::unpin);
+        code.spec.instance_types.iter_mut().filter(|one| one.name == *of).for_each(InstanceTypeSpec::unpin);
         Ok(())
     }
 }

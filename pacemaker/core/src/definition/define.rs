@@ -78,17 +78,13 @@ impl LogCommand for Define {
         let state = &*change.state;
         let workspace = state.find_workspace(&self.workspace)?.id;
         let existing = state.application_by_name(workspace, &self.application);
-        let application = existing.cloned().unwrap_or_else(|| {
-            Application::new(&state.counters, workspace, self.application.clone())
-        });
+        let application =
+            existing.cloned().unwrap_or_else(|| Application::new(&state.counters, workspace, self.application.clone()));
         let (id, is_new) = (application.id, existing.is_none());
         check_idle(&application)?;
         application.check_scrubbed()?;
         if state.definition_of(&application) != *self.before {
-            return Err(stale(format!(
-                "`{}` was changed at the same time: try again",
-                self.application
-            )));
+            return Err(stale(format!("`{}` was changed at the same time: try again", self.application)));
         }
         let defined = state.defined(application, &self.wanted, change.by.as_deref())?;
         if let Operation::Transfer(source) = self.operation {
@@ -100,11 +96,7 @@ impl LogCommand for Define {
                 change.observe_deployment(&outcome, self.observation.as_ref());
                 outcome
             }
-            Some(_) => Scale {
-                application: id,
-                quantities: self.wanted.quantities.clone(),
-            }
-            .apply(change)?,
+            Some(_) => Scale { application: id, quantities: self.wanted.quantities.clone() }.apply(change)?,
             None if defined.versions.is_empty() && *self.wanted == Definition::default() => {
                 change.remove_application(id);
                 return Ok(Outcome::Done);
@@ -127,11 +119,7 @@ impl LogCommand for Define {
         }
         change.write_definition(defined, &self.before, &self.wanted);
         match &self.operation {
-            Operation::Edit
-            | Operation::Try
-            | Operation::Update
-            | Operation::Prepare
-            | Operation::Reuse(_) => {}
+            Operation::Edit | Operation::Try | Operation::Update | Operation::Prepare | Operation::Reuse(_) => {}
             Operation::Follow(original) => change.record_followed(id, (**original).clone()),
             Operation::Transfer(source) => change.begin_transfer(id, *source, self.before.stopped),
         }
@@ -156,12 +144,8 @@ impl Define {
                 format!("ran the code of release {release} with the current settings")
             }
             Operation::Follow(_) => "followed its original".to_owned(),
-            Operation::Transfer(DataSource::Published(_)) => {
-                "published it from another workspace".to_owned()
-            }
-            Operation::Transfer(DataSource::Previewed(_)) => {
-                "copied the data of its original".to_owned()
-            }
+            Operation::Transfer(DataSource::Published(_)) => "published it from another workspace".to_owned(),
+            Operation::Transfer(DataSource::Previewed(_)) => "copied the data of its original".to_owned(),
             Operation::Transfer(DataSource::FinalBackups) => super::deleted::UNDELETED.to_owned(),
         }
     }
@@ -169,16 +153,8 @@ impl Define {
     fn deployment(&self, code: &Code) -> Deploy {
         let mut spec = code.spec.clone();
         for one in &mut spec.instance_types {
-            let quantity = self
-                .wanted
-                .quantities
-                .get(&one.name)
-                .copied()
-                .unwrap_or(one.quantity);
-            one.quantity = one
-                .scale
-                .as_ref()
-                .map_or(quantity, |scale| scale.clamp_quantity(quantity));
+            let quantity = self.wanted.quantities.get(&one.name).copied().unwrap_or(one.quantity);
+            one.quantity = one.scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity));
         }
         Deploy {
             workspace: self.workspace.clone(),
@@ -199,39 +175,23 @@ impl Define {
     fn release(&self, change: &mut Transition<'_>, code: &Code) -> Result<Outcome, Rejection> {
         let settings = settings_of(&self.wanted.variables)?;
         let outcome = self.deployment(code).apply(change)?;
-        if let Outcome::Job {
-            application,
-            version: number,
-            ..
-        } = outcome
+        if let Outcome::Job { application, version: number, .. } = outcome
             && let Some(application) = change.application(application)
         {
-            let mut earlier = application
-                .versions
-                .range(..number)
-                .map(|(_, version)| version);
+            let mut earlier = application.versions.range(..number).map(|(_, version)| version);
             let repeated = earlier.rfind(|one| {
-                code.package.is_some()
-                    && (&one.package, &one.manifest) == (&code.package, &code.manifest)
+                code.package.is_some() && (&one.package, &one.manifest) == (&code.package, &code.manifest)
             });
             let repeats = repeated.map(|one| one.repeats.unwrap_or(one.number));
-            let is_current = self
-                .before
-                .code
-                .as_ref()
-                .is_some_and(|before| before.package == code.package);
-            let mut has_run = self.operation == Operation::Edit
-                && !is_current
-                && repeated.is_some_and(|one| !one.is_untried);
+            let is_current = self.before.code.as_ref().is_some_and(|before| before.package == code.package);
+            let mut has_run =
+                self.operation == Operation::Edit && !is_current && repeated.is_some_and(|one| !one.is_untried);
             if let Operation::Reuse(release) = self.operation
                 && let Some(reused) = application.versions.get_mut(&release)
             {
                 has_run = !reused.is_untried;
                 // The new release takes the place of one that ran for a test.
-                if !has_run
-                    && reused.goal == VersionGoal::Running
-                    && application.rules.trial.is_none()
-                {
+                if !has_run && reused.goal == VersionGoal::Running && application.rules.trial.is_none() {
                     (reused.goal, reused.state) = (VersionGoal::Registered, VersionState::Ready);
                 }
             }

@@ -22,20 +22,13 @@ impl State {
     ///
     /// # Errors
     /// If there is none, or another application has taken its name.
-    pub fn undeleted(
-        &self,
-        workspace: &WorkspaceStub,
-        name: &ApplicationName,
-    ) -> Result<Definition, Rejection> {
+    pub fn undeleted(&self, workspace: &WorkspaceStub, name: &ApplicationName) -> Result<Definition, Rejection> {
         let id = self.find_workspace(workspace)?.id;
         let existing = self.application_by_name(id, name);
         // One whose restore has failed is still stopped, and has only the releases of such attempts.
         let is_attempt = |one: &Application| {
             one.stopped == Some(Stopped::All)
-                && one
-                    .versions
-                    .values()
-                    .all(|version| version.change.as_deref() == Some(UNDELETED))
+                && one.versions.values().all(|version| version.change.as_deref() == Some(UNDELETED))
         };
         if existing.is_some_and(|one| one.current.is_some() && !is_attempt(one)) {
             return Err(RejectionCode::VersionState.with(format!(
@@ -50,13 +43,8 @@ impl State {
                 "`{name}` was not deleted in the last week; deleted applications in `{workspace}`: {names}"
             )));
         };
-        let application = existing
-            .cloned()
-            .unwrap_or_else(|| Application::new(&self.counters, id, name.clone()));
-        Ok(deleted
-            .definition
-            .clone()
-            .undeleted(|domain| check_domain(self, &application, domain, None).is_ok()))
+        let application = existing.cloned().unwrap_or_else(|| Application::new(&self.counters, id, name.clone()));
+        Ok(deleted.definition.clone().undeleted(|domain| check_domain(self, &application, domain, None).is_ok()))
     }
 
     /// The packages that deleted applications need to come back.
@@ -95,25 +83,16 @@ impl Transition<'_> {
 
     /// Drops the definition with which an application has come back.
     pub(super) fn forget_deleted(&mut self, id: ApplicationId) {
-        let State {
-            applications,
-            deleted,
-            ..
-        } = &mut *self.state;
+        let State { applications, deleted, .. } = &mut *self.state;
         if let Some(application) = applications.get(&id)
-            && let Some(position) = deleted.iter().rposition(|one| {
-                one.workspace == application.workspace
-                    && one.name.is_same(application.name.as_str())
-            })
+            && let Some(position) = deleted
+                .iter()
+                .rposition(|one| one.workspace == application.workspace && one.name.is_same(application.name.as_str()))
         {
             deleted.remove(position);
         }
         // It must not pass for a failed attempt later.
-        for version in applications
-            .get_mut(&id)
-            .into_iter()
-            .flat_map(|one| one.versions.values_mut())
-        {
+        for version in applications.get_mut(&id).into_iter().flat_map(|one| one.versions.values_mut()) {
             version.change = Some("came back after its deletion".to_owned());
         }
     }

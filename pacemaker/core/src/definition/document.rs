@@ -30,10 +30,8 @@ pub enum Unmentioned {
 impl Definition {
     /// The definition without its secrets.
     pub fn export(self) -> ApplicationDocument {
-        let images = self
-            .types()
-            .filter_map(|one| Some((one.name.clone(), one.image_reference()?.to_owned())))
-            .collect();
+        let images =
+            self.types().filter_map(|one| Some((one.name.clone(), one.image_reference()?.to_owned()))).collect();
         let Self {
             code,
             overrides,
@@ -62,10 +60,7 @@ impl Definition {
             variables,
             secrets,
             quantities,
-            services: services
-                .iter()
-                .map(|one| (one.name.clone(), export_service(one)))
-                .collect(),
+            services: services.iter().map(|one| (one.name.clone(), export_service(one))).collect(),
             keep,
             domains,
             allow: access.networks,
@@ -75,10 +70,7 @@ impl Definition {
             open_paths: access.open_paths,
             preflights: access.preflights.then_some(true),
             error_pages,
-            crons: crons
-                .iter()
-                .map(|(key, spec)| export_cron(key, spec))
-                .collect(),
+            crons: crons.iter().map(|(key, spec)| export_cron(key, spec)).collect(),
             log_drains: drains.into_iter().map(|(receiver, _)| receiver).collect(),
             channels: channels.into_iter().map(|one| one.receiver).collect(),
             repository: repository.map(|one| one.url),
@@ -93,11 +85,7 @@ impl Definition {
     ///
     /// # Errors
     /// If a value is not valid, or the document names a secret that the application lacks.
-    pub fn applied(
-        mut self,
-        document: ApplicationDocument,
-        unmentioned: Unmentioned,
-    ) -> Result<Self, Rejection> {
+    pub fn applied(mut self, document: ApplicationDocument, unmentioned: Unmentioned) -> Result<Self, Rejection> {
         self.check_document(&document)?;
         let mut crons = BTreeMap::new();
         for cron in &document.crons {
@@ -105,9 +93,7 @@ impl Definition {
         }
         let (mut set, known) = (Self::default(), self.clone());
         for (of, values) in &document.set {
-            values
-                .iter()
-                .try_for_each(|(key, value)| set.set(of, key, Some(value)))?;
+            values.iter().try_for_each(|(key, value)| set.set(of, key, Some(value)))?;
         }
         if unmentioned == Unmentioned::Prune {
             self = self.pruned(&document);
@@ -116,11 +102,7 @@ impl Definition {
             self.overrides.entry(of).or_default().extend(values);
         }
         for (of, image) in &document.images {
-            if known
-                .instance_type(of)
-                .and_then(InstanceTypeSpec::image_reference)
-                != Some(image)
-            {
+            if known.instance_type(of).and_then(InstanceTypeSpec::image_reference) != Some(image) {
                 self.set_image(of, image)?;
             }
         }
@@ -159,20 +141,12 @@ impl Definition {
 
     /// Only what a document cannot contain, as far as it names that.
     fn pruned(mut self, document: &ApplicationDocument) -> Self {
-        self.variables
-            .retain(|key, _| document.secrets.contains(key));
-        self.previews
-            .variables
-            .retain(|key, _| document.preview_secrets.contains(key));
-        self.services
-            .retain(|one| document.services.contains_key(&one.name));
-        self.access
-            .passwords
-            .retain(|user, _| document.passwords.contains(user));
-        self.drains
-            .retain(|(receiver, _)| document.log_drains.contains(receiver));
-        self.channels
-            .retain(|one| document.channels.contains(&one.receiver));
+        self.variables.retain(|key, _| document.secrets.contains(key));
+        self.previews.variables.retain(|key, _| document.preview_secrets.contains(key));
+        self.services.retain(|one| document.services.contains_key(&one.name));
+        self.access.passwords.retain(|user, _| document.passwords.contains(user));
+        self.drains.retain(|(receiver, _)| document.log_drains.contains(receiver));
+        self.channels.retain(|one| document.channels.contains(&one.receiver));
         Self {
             code: self.code,
             overrides: BTreeMap::new(),
@@ -181,20 +155,14 @@ impl Definition {
             services: self.services,
             keep: Vec::new(),
             domains: BTreeMap::new(),
-            access: AccessRules {
-                passwords: self.access.passwords,
-                ..AccessRules::default()
-            },
+            access: AccessRules { passwords: self.access.passwords, ..AccessRules::default() },
             maintenance: self.maintenance,
             error_pages: BTreeMap::new(),
             crons: BTreeMap::new(),
             drains: self.drains,
             channels: self.channels,
             repository: self.repository.filter(|_| document.repository.is_some()),
-            previews: Previews {
-                variables: self.previews.variables,
-                scrub: None,
-            },
+            previews: Previews { variables: self.previews.variables, scrub: None },
             stopped: None,
         }
     }
@@ -203,23 +171,13 @@ impl Definition {
         if document.stopped > Some(Stopped::Background) {
             return Err(invalid("`stopped` is either `all` or `background`"));
         }
-        if let Some(name) = document
-            .variables
-            .keys()
-            .find(|key| matches!(self.variables.get(*key), Some(Value::Secret(_))))
+        if let Some(name) =
+            document.variables.keys().find(|key| matches!(self.variables.get(*key), Some(Value::Secret(_))))
         {
-            return Err(invalid(format!(
-                "`{name}` is a secret: list it under `secrets`, or unset it first"
-            )));
+            return Err(invalid(format!("`{name}` is a secret: list it under `secrets`, or unset it first")));
         }
-        let domains = document
-            .domains
-            .iter()
-            .filter(|(name, one)| self.domains.get(name) != Some(one));
-        let types = document
-            .set
-            .keys()
-            .filter(|of| !self.overrides.contains_key(of));
+        let domains = document.domains.iter().filter(|(name, one)| self.domains.get(name) != Some(one));
+        let types = document.set.keys().filter(|of| !self.overrides.contains_key(of));
         types
             .chain(document.quantities.keys())
             .chain(domains.map(|(_, one)| &one.instance_type))
@@ -227,29 +185,15 @@ impl Definition {
         let own = self.clone().export();
         let repository = BTreeSet::from_iter(document.repository.clone());
         let named = [
-            (
-                &document.secrets,
-                self.variables.keys().cloned().collect(),
-                "env set",
-            ),
-            (
-                &document.preview_secrets,
-                self.previews.variables.keys().cloned().collect(),
-                "repository previews",
-            ),
+            (&document.secrets, self.variables.keys().cloned().collect(), "env set"),
+            (&document.preview_secrets, self.previews.variables.keys().cloned().collect(), "repository previews"),
             (&document.passwords, own.passwords, "route access password"),
             (&document.log_drains, own.log_drains, "app log-drain add"),
             (&document.channels, own.channels, "notify add"),
-            (
-                &repository,
-                BTreeSet::from_iter(own.repository),
-                "repository connect",
-            ),
+            (&repository, BTreeSet::from_iter(own.repository), "repository connect"),
         ];
         let missing = named.iter().flat_map(|(wanted, known, verb)| {
-            wanted
-                .difference(known)
-                .map(move |name| format!("`{name}` (`pm {verb}`)"))
+            wanted.difference(known).map(move |name| format!("`{name}` (`pm {verb}`)"))
         });
         let missing = missing.collect::<Vec<_>>().join(", ");
         if missing.is_empty() {
@@ -260,16 +204,8 @@ impl Definition {
         ))))
     }
 
-    fn import_service(
-        &mut self,
-        name: ServiceName,
-        document: ServiceDocument,
-    ) -> Result<(), Rejection> {
-        let env = document
-            .env
-            .iter()
-            .map(|(name, template)| (name.to_string(), template.clone()))
-            .collect();
+    fn import_service(&mut self, name: ServiceName, document: ServiceDocument) -> Result<(), Rejection> {
+        let env = document.env.iter().map(|(name, template)| (name.to_string(), template.clone())).collect();
         match self.services.iter_mut().find(|one| one.name == name) {
             Some(known) if export_service(known) == document => {}
             Some(known) if known.plugin == document.plugin => {
@@ -296,32 +232,17 @@ impl Definition {
     }
 
     fn import_cron(&self, cron: &NewCron) -> Result<(CronKey, CronSpec), Rejection> {
-        if let Some((key, spec)) = self
-            .crons
-            .iter()
-            .find(|(key, spec)| export_cron(key, spec) == *cron)
-        {
+        if let Some((key, spec)) = self.crons.iter().find(|(key, spec)| export_cron(key, spec) == *cron) {
             return Ok((key.clone(), spec.clone()));
         }
         let refusal = |reason: &str| invalid(format!("cron `{:.64}`: {reason}", cron.name));
         let spec = cron.spec().map_err(|error| refusal(&error.to_string()))?;
         if spec.uri.ends_with(HIDDEN_QUERY) {
-            return Err(refusal(
-                "write the query of its `uri`, which is not exported",
-            ));
+            return Err(refusal("write the query of its `uri`, which is not exported"));
         }
-        let instance_type = cron
-            .instance_type
-            .clone()
-            .ok_or_else(|| refusal("`instance_type` is missing"))?;
+        let instance_type = cron.instance_type.clone().ok_or_else(|| refusal("`instance_type` is missing"))?;
         self.check_type(&instance_type)?;
-        Ok((
-            CronKey {
-                instance_type,
-                name: spec.name.clone(),
-            },
-            spec,
-        ))
+        Ok((CronKey { instance_type, name: spec.name.clone() }, spec))
     }
 }
 
@@ -329,10 +250,7 @@ impl Definition {
 const HIDDEN_QUERY: &str = "?...";
 
 fn export_cron(key: &CronKey, spec: &CronSpec) -> NewCron {
-    let uri = spec.uri.split_once('?').map_or_else(
-        || spec.uri.clone(),
-        |(path, _)| format!("{path}{HIDDEN_QUERY}"),
-    );
+    let uri = spec.uri.split_once('?').map_or_else(|| spec.uri.clone(), |(path, _)| format!("{path}{HIDDEN_QUERY}"));
     NewCron {
         name: key.name.to_string(),
         runspec: spec.runspec.to_string(),
@@ -347,11 +265,7 @@ fn export_cron(key: &CronKey, spec: &CronSpec) -> NewCron {
 fn export_service(service: &ServiceSpec) -> ServiceDocument {
     // The version only applies to a new server.
     let SuggestedService { plugin, env, .. } = service.into();
-    ServiceDocument {
-        plugin,
-        env,
-        extensions: service.extensions.clone(),
-    }
+    ServiceDocument { plugin, env, extensions: service.extensions.clone() }
 }
 
 /// The plain values, and the names of the others.
@@ -367,11 +281,5 @@ fn export_variables(all: Variables) -> (BTreeMap<String, String>, BTreeSet<Strin
 }
 
 fn import_variables(known: Variables, plain: BTreeMap<String, String>) -> Variables {
-    merge(
-        known,
-        plain
-            .into_iter()
-            .map(|(key, text)| (key, Value::Plain(text)))
-            .collect(),
-    )
+    merge(known, plain.into_iter().map(|(key, text)| (key, Value::Plain(text))).collect())
 }

@@ -41,18 +41,10 @@ impl Definition {
         let is_new = self.code.is_none();
         Self {
             code: self.code,
-            overrides: if is_new {
-                merge(original.overrides, self.overrides)
-            } else {
-                self.overrides
-            },
+            overrides: if is_new { merge(original.overrides, self.overrides) } else { self.overrides },
             variables: self.variables,
             quantities: self.quantities,
-            services: if is_new {
-                add_services(self.services, original.services)
-            } else {
-                self.services
-            },
+            services: if is_new { add_services(self.services, original.services) } else { self.services },
             keep: union(self.keep, original.keep),
             domains: self.domains,
             access: self.access,
@@ -80,11 +72,7 @@ impl Definition {
             keep: union(self.keep, original.keep),
             // The original's follow when the data is complete.
             domains: self.domains,
-            access: if has_rules {
-                self.access
-            } else {
-                original.access
-            },
+            access: if has_rules { self.access } else { original.access },
             maintenance: self.maintenance,
             error_pages: merge(original.error_pages, self.error_pages),
             crons: merge(original.crons, self.crons),
@@ -109,10 +97,7 @@ impl Definition {
             services: add_services(Vec::new(), self.services),
             keep: self.keep,
             domains: BTreeMap::new(),
-            access: AccessRules {
-                login: self.access.login || is_private,
-                ..self.access
-            },
+            access: AccessRules { login: self.access.login || is_private, ..self.access },
             maintenance: None,
             error_pages: self.error_pages,
             crons: BTreeMap::new(),
@@ -180,11 +165,7 @@ impl Definition {
             quantities: self.quantities,
             services: add_services(Vec::new(), self.services),
             keep: self.keep,
-            domains: self
-                .domains
-                .into_iter()
-                .filter(|(name, _)| is_free(name))
-                .collect(),
+            domains: self.domains.into_iter().filter(|(name, _)| is_free(name)).collect(),
             access: self.access,
             maintenance: self.maintenance,
             error_pages: self.error_pages,
@@ -198,21 +179,14 @@ impl Definition {
     }
 }
 
-pub(super) fn merge<K: Ord, V>(
-    mut weaker: BTreeMap<K, V>,
-    stronger: BTreeMap<K, V>,
-) -> BTreeMap<K, V> {
+pub(super) fn merge<K: Ord, V>(mut weaker: BTreeMap<K, V>, stronger: BTreeMap<K, V>) -> BTreeMap<K, V> {
     weaker.extend(stronger);
     weaker
 }
 
 /// A variable also replaces those of the same name that are limited to a type, which would override it.
 fn merge_variables(mut weaker: Variables, stronger: Variables) -> Variables {
-    weaker.retain(|key, _| {
-        stronger
-            .keys()
-            .all(|other| variable_name(other) != variable_name(key))
-    });
+    weaker.retain(|key, _| stronger.keys().all(|other| variable_name(other) != variable_name(key)));
     merge(weaker, stronger)
 }
 
@@ -224,9 +198,7 @@ pub(super) fn union<T: PartialEq>(mut own: Vec<T>, mut others: Vec<T>) -> Vec<T>
 
 /// Leaves out the services of other applications, because using one needs a role for its owner.
 fn add_services(own: Vec<ServiceSpec>, mut others: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
-    others.retain(|one| {
-        one.plugin.as_str() != ATTACHED && own.iter().all(|known| known.name != one.name)
-    });
+    others.retain(|one| one.plugin.as_str() != ATTACHED && own.iter().all(|known| known.name != one.name));
     union(own, others)
 }
 

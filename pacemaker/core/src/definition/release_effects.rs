@@ -14,10 +14,7 @@ use crate::records::definitions::Definition;
 use crate::state::State;
 
 pub(super) fn unpromoted(version: &Version) -> Effect {
-    let text = if version
-        .types()
-        .any(|spec| spec.exclusive && spec.is_public())
-    {
+    let text = if version.types().any(|spec| spec.exclusive && spec.is_public()) {
         "the new release answers no requests until it is promoted, because it keeps files or is exclusive"
     } else {
         "the new release starts next to the current one, which stays as it is"
@@ -36,42 +33,23 @@ pub(super) struct ReleaseChange<'a> {
 
 impl ReleaseChange<'_> {
     pub(super) fn switch_effects(&self) -> Vec<Effect> {
-        let Self {
-            state,
-            application,
-            current,
-            next,
-        } = self;
+        let Self { state, application, current, next } = self;
         let untouched = state.untouched_types(current, next);
-        let mut notes: Vec<String> = untouched
-            .iter()
-            .map(|name| format!("`{name}` keeps running"))
-            .collect();
+        let mut notes: Vec<String> = untouched.iter().map(|name| format!("`{name}` keeps running")).collect();
         if next.is_restart() {
             notes.push("all instances are replaced".to_owned());
         }
         if next.change.is_none()
-            && next
-                .quantities
-                .iter()
-                .any(|(name, new)| current.quantities.get(name).is_some_and(|old| old != new))
+            && next.quantities.iter().any(|(name, new)| current.quantities.get(name).is_some_and(|old| old != new))
         {
-            notes.push(
-                "to let `pm scale` decide for all releases, remove `quantity` from the manifest"
-                    .to_owned(),
-            );
+            notes.push("to let `pm scale` decide for all releases, remove `quantity` from the manifest".to_owned());
         }
         let typed = state.typed(application.id);
         notes.extend(application.unserved_domains(next).map(|(name, of)| {
             format!("`{name}` leads nowhere, because the application has no instance type `{of}` now; choose another with `pm domain add {typed} {name} --type TYPE`")
         }));
-        let trial = application
-            .rules
-            .trial
-            .filter(|trial| trial.version != next.number);
-        notes.extend(
-            trial.map(|trial| format!("release {} loses its weight, and stops", trial.version)),
-        );
+        let trial = application.rules.trial.filter(|trial| trial.version != next.number);
+        notes.extend(trial.map(|trial| format!("release {} loses its weight, and stops", trial.version)));
         notes.extend(
             application
                 .rules
@@ -82,15 +60,9 @@ impl ReleaseChange<'_> {
         if !state.transfers.contains_key(&application.id) && application.procedure.is_none() {
             notes.extend(state.describe_stopped(application));
         }
-        let mut effects: Vec<_> = notes
-            .into_iter()
-            .map(|text| Effect::note(text, None))
-            .collect();
+        let mut effects: Vec<_> = notes.into_iter().map(|text| Effect::note(text, None)).collect();
         if next.types().any(|one| {
-            one.exclusive
-                && one.is_public()
-                && !untouched.contains(&one.name)
-                && !application.has_stopped(one)
+            one.exclusive && one.is_public() && !untouched.contains(&one.name) && !application.has_stopped(one)
         }) {
             effects.push(Effect::note(
                 "requests wait while the old instances stop and the new ones start",
@@ -106,28 +78,19 @@ impl ReleaseChange<'_> {
         let changed = self.next.seeds.iter().filter_map(|(directory, entries)| {
             let before = self.current.seeds.get(directory)?;
             let names: BTreeSet<&String> = before.keys().chain(entries.keys()).collect();
-            let names = names
-                .into_iter()
-                .filter(|name| before.get(*name) != entries.get(*name));
+            let names = names.into_iter().filter(|name| before.get(*name) != entries.get(*name));
             let paths: Vec<String> = names.map(|name| format!("`{directory}/{name}`")).collect();
             (is_deployment && !paths.is_empty()).then(|| paths.join(", "))
         });
         let texts = changed.map(|paths| {
             format!("the changes to {paths} are not deployed, because the volume has its own files by now: add `:ro` to the mount to deploy them each time")
         });
-        texts
-            .map(|text| Effect::note(text, Some(Risk::LosesData)))
-            .collect()
+        texts.map(|text| Effect::note(text, Some(Risk::LosesData))).collect()
     }
 
     /// The files outside of kept paths that replaced, removed or published instances have written.
     pub(super) fn written_files(&self, running: &Definition, reports: &NodeReports) -> Vec<Effect> {
-        let Self {
-            state,
-            application,
-            current,
-            next,
-        } = self;
+        let Self { state, application, current, next } = self;
         let untouched = state.untouched_types(current, next);
         let is_affected = |of: &InstanceTypeName| {
             current.number != next.number && !untouched.contains(of)
@@ -141,10 +104,7 @@ impl ReleaseChange<'_> {
         let found = state.found_data(application, next, results.collect());
         let kept = found.map(|(paths, ..)| paths).unwrap_or_default();
         let (mut left, mut writers) = (BTreeMap::<&str, u64>::new(), BTreeSet::new());
-        for instance in state
-            .instances_of(current)
-            .filter(|one| is_affected(&one.instance_type))
-        {
+        for instance in state.instances_of(current).filter(|one| is_affected(&one.instance_type)) {
             let usage = reports.usage_of(instance.id, instance.node);
             for files in usage.into_iter().flat_map(|usage| &usage.unkept) {
                 if next.spec.persists(&files.path) {
@@ -161,10 +121,8 @@ impl ReleaseChange<'_> {
             .map(|node| format!("only the files on one node are carried over, not those on node {node}: `pm app exec` can copy them first"))
             .collect();
         if !left.is_empty() {
-            let (sizes, paths): (Vec<_>, Vec<_>) = left
-                .iter()
-                .map(|(path, bytes)| (format!("{} to `{path}`", ByteSize(*bytes)), argument(path)))
-                .unzip();
+            let (sizes, paths): (Vec<_>, Vec<_>) =
+                left.iter().map(|(path, bytes)| (format!("{} to `{path}`", ByteSize(*bytes)), argument(path))).unzip();
             texts.push(format!(
                 "the instances have written {}, which the new ones do not get: `pm keep {} {}` keeps these files, also within a week afterwards",
                 sizes.join(", "),
@@ -172,9 +130,6 @@ impl ReleaseChange<'_> {
                 paths.join(" ")
             ));
         }
-        texts
-            .into_iter()
-            .map(|text| Effect::note(text, Some(Risk::LosesData)))
-            .collect()
+        texts.into_iter().map(|text| Effect::note(text, Some(Risk::LosesData))).collect()
     }
 }

@@ -24,29 +24,17 @@ use crate::transition::Transition;
 
 impl State {
     /// The definition of a point, without the domains that other applications have by now.
-    pub(crate) fn definition_at(
-        &self,
-        application: &Application,
-        point: &ReturnPoint,
-    ) -> Definition {
+    pub(crate) fn definition_at(&self, application: &Application, point: &ReturnPoint) -> Definition {
         let now = self.definition_of(application);
         let Some(owned) = application.definition_of_point(point) else {
             // A point of protocol version 5 only names a release.
-            let release = point
-                .release
-                .and_then(|number| application.versions.get(&number));
+            let release = point.release.and_then(|number| application.versions.get(&number));
             return release.into_iter().fold(now, Definition::rolled_back);
         };
         let mut wanted = owned.clone();
-        wanted.domains.retain(|name, _| {
-            self.claims
-                .get(name.as_str())
-                .is_none_or(|owner| *owner == application.id)
-        });
+        wanted.domains.retain(|name, _| self.claims.get(name.as_str()).is_none_or(|owner| *owner == application.id));
         // The copy of its data has ended by now.
-        wanted
-            .stopped
-            .take_if(|stopped| *stopped >= Stopped::Publishing);
+        wanted.stopped.take_if(|stopped| *stopped >= Stopped::Publishing);
         // Code that has been deployed cannot be taken away again.
         match application.current_version() {
             Some(release) if wanted.code.is_none() => wanted.rolled_back(release),
@@ -63,24 +51,12 @@ impl State {
         let Some((code, current)) = wanted.code.clone().zip(application.current_version()) else {
             return Ok(None);
         };
-        let Code {
-            manifest,
-            source,
-            package,
-            revision,
-            has_sandbox,
-            spec,
-            workspace_secrets,
-        } = code;
+        let Code { manifest, source, package, revision, has_sandbox, spec, workspace_secrets } = code;
         let mut releases = application.versions.values();
-        let same = releases
-            .rfind(|version| (&version.package, &version.manifest) == (&package, &manifest));
+        let same = releases.rfind(|version| (&version.package, &version.manifest) == (&package, &manifest));
         let mut version = Version {
             repeats: same.map(|version| version.repeats.unwrap_or(version.number)),
-            credentials: current
-                .credentials
-                .clone()
-                .filter(|_| current.spec.services == spec.services),
+            credentials: current.credentials.clone().filter(|_| current.spec.services == spec.services),
             settings: settings_of(&wanted.variables)?,
             overrides: wanted.overrides.clone(),
             quantities: wanted.quantities.clone(),
@@ -97,13 +73,8 @@ impl State {
             ..same.unwrap_or(current).clone()
         };
         let node = application.data_node.and_then(|node| self.nodes.get(&node));
-        let pinned = application
-            .current_types()
-            .find_map(|spec| spec.placement.node.as_deref());
-        version.pin_to_data_node(
-            node.map(|node| node.node.description.key.as_str())
-                .or(pinned),
-        );
+        let pinned = application.current_types().find_map(|spec| spec.placement.node.as_deref());
+        version.pin_to_data_node(node.map(|node| node.node.description.key.as_str()).or(pinned));
         let is_current = (version.code(), &version.settings, &version.overrides)
             == (current.code(), &current.settings, &current.overrides);
         Ok((!is_current).then_some(version))
@@ -118,48 +89,27 @@ impl State {
         wanted: &mut Definition,
     ) -> Vec<Effect> {
         let owned = application.definition_of_point(point);
-        wanted.stopped = owned.map_or(running.stopped, |_| {
-            self.definition_at(application, point).stopped
-        });
+        wanted.stopped = owned.map_or(running.stopped, |_| self.definition_at(application, point).stopped);
         let mut effects = Vec::new();
         let mut note = |text: String| effects.push(Effect::note(text, None));
         if has_data {
             point.describe_rewind().into_iter().for_each(&mut note);
         }
-        if !point.has_definition
-            && point
-                .release
-                .is_some_and(|number| !application.versions.contains_key(&number))
-        {
-            note(
-                "the release of this point is no longer kept, so the current one stays".to_owned(),
-            );
+        if !point.has_definition && point.release.is_some_and(|number| !application.versions.contains_key(&number)) {
+            note("the release of this point is no longer kept, so the current one stays".to_owned());
         }
-        for name in owned
-            .iter()
-            .flat_map(|owned| owned.domains.keys())
-            .filter(|name| !wanted.domains.contains_key(*name))
+        for name in
+            owned.iter().flat_map(|owned| owned.domains.keys()).filter(|name| !wanted.domains.contains_key(*name))
         {
-            note(format!(
-                "the domain `{name}` does not come back, because another application has it"
-            ));
+            note(format!("the domain `{name}` does not come back, because another application has it"));
         }
         if wanted.repository.is_some() && wanted.repository != running.repository {
-            note(
-                "the repository's webhook does not come back: run `pm repository connect` again"
-                    .to_owned(),
-            );
+            note("the repository's webhook does not come back: run `pm repository connect` again".to_owned());
         }
         if let Some(code) = &wanted.code {
             let today = self.secrets_from_workspace(application, &code.spec);
-            for (name, _) in code
-                .workspace_secrets
-                .iter()
-                .filter(|(name, value)| today.get(*name) != Some(*value))
-            {
-                note(format!(
-                    "the workspace's secret `{name}` has its earlier value only until the next release"
-                ));
+            for (name, _) in code.workspace_secrets.iter().filter(|(name, value)| today.get(*name) != Some(*value)) {
+                note(format!("the workspace's secret `{name}` has its earlier value only until the next release"));
             }
         }
         effects.extend(revived_secrets(application, wanted));
@@ -169,37 +119,24 @@ impl State {
 
 /// The warnings about secrets that get an earlier value again.
 fn revived_secrets(application: &Application, wanted: &Definition) -> Vec<Effect> {
-    let current = application
-        .current_version()
-        .map(|version| variables_of(&version.settings));
+    let current = application.current_version().map(|version| variables_of(&version.settings));
     let revived = wanted.variables.iter().filter(|(key, value)| {
-        is_secret(key, value)
-            && current
-                .as_ref()
-                .is_some_and(|current| current.get(*key) != Some(*value))
+        is_secret(key, value) && current.as_ref().is_some_and(|current| current.get(*key) != Some(*value))
     });
     let mut effects = Vec::from_iter(revived.map(|(key, _)| revived_secret(key, "")));
-    let running = application
-        .current_version()
-        .map(|version| &version.workspace_secrets);
+    let running = application.current_version().map(|version| &version.workspace_secrets);
     let of_workspace = wanted.code.iter().flat_map(|code| &code.workspace_secrets);
-    let revived = of_workspace
-        .filter(|(name, value)| running.is_some_and(|running| running.get(*name) != Some(*value)));
+    let revived =
+        of_workspace.filter(|(name, value)| running.is_some_and(|running| running.get(*name) != Some(*value)));
     effects.extend(revived.map(|(name, _)| revived_secret(name.as_str(), "")));
     effects
 }
 
 /// The warning if a protected application loses a channel, on which its approvals are announced.
 pub(super) fn silenced_channels(running: &Definition, wanted: &Definition) -> Vec<Effect> {
-    let removed = running
-        .channels
-        .iter()
-        .filter(|channel| !wanted.channels.contains(channel));
-    let texts =
-        removed.map(|channel| format!("approvals are no longer announced to {}", channel.receiver));
-    texts
-        .map(|text| Effect::note(text, Some(Risk::OpensAccess)))
-        .collect()
+    let removed = running.channels.iter().filter(|channel| !wanted.channels.contains(channel));
+    let texts = removed.map(|channel| format!("approvals are no longer announced to {}", channel.receiver));
+    texts.map(|text| Effect::note(text, Some(Risk::OpensAccess))).collect()
 }
 
 impl Transition<'_> {
@@ -214,34 +151,18 @@ impl Transition<'_> {
     ) -> Result<(), Rejection> {
         let application = self.state.find_application(id)?;
         let before = self.state.definition_of(application);
-        let defined = self
-            .state
-            .defined(application.clone(), wanted, self.by.as_deref())?;
+        let defined = self.state.defined(application.clone(), wanted, self.by.as_deref())?;
         let mut release = self.state.release_for(application, wanted)?;
         if !lenders.is_empty() {
             let version = release.or_else(|| application.current_version().cloned());
-            release = version.map(|version| Version {
-                credentials: None,
-                ..version
-            });
+            release = version.map(|version| Version { credentials: None, ..version });
         }
         if let Some(version) = release {
             application.check_names(&version.spec.services)?;
-            self.state
-                .check_quota(application, &version, VersionPlacement::Current)?;
-            self.begin_release(
-                id,
-                Version {
-                    change: Some(summary),
-                    ..version
-                },
-            )?;
+            self.state.check_quota(application, &version, VersionPlacement::Current)?;
+            self.begin_release(id, Version { change: Some(summary), ..version })?;
         } else {
-            Scale {
-                application: id,
-                quantities: wanted.quantities.clone(),
-            }
-            .apply(self)?;
+            Scale { application: id, quantities: wanted.quantities.clone() }.apply(self)?;
         }
         self.write_definition(defined, &before, wanted);
         if let Some(application) = self.application(id) {
@@ -254,8 +175,7 @@ impl Transition<'_> {
         let lacks_services = wanted.credentials.is_none() && !wanted.spec.services.is_empty();
         let first = lacks_services.then_some(StepName::Services);
         let steps: Vec<StepName> = first.into_iter().chain(switching_steps()).collect();
-        if let Outcome::Job { version, .. } =
-            self.redeploy(id, &wanted, JobKind::Rollback, &steps)?
+        if let Outcome::Job { version, .. } = self.redeploy(id, &wanted, JobKind::Rollback, &steps)?
             && let Some(version) = self.version(id, version)
         {
             (version.spec, version.workspace_secrets) = (wanted.spec, wanted.workspace_secrets);
@@ -270,10 +190,7 @@ impl Transition<'_> {
         let Some(application) = self.application(id) else {
             return;
         };
-        let needed = [
-            application.current,
-            application.warm.map(|warm| warm.version),
-        ];
+        let needed = [application.current, application.warm.map(|warm| warm.version)];
         for version in application.versions.values_mut() {
             if version.state == VersionState::Running && !needed.contains(&Some(version.number)) {
                 (version.goal, version.state) = (VersionGoal::Registered, VersionState::Ready);

@@ -19,12 +19,7 @@ use crate::records::rules::AccessRules;
 use crate::records::settings::Value;
 
 fn effect(part: Part, name: &str, risk: Risk, text: String) -> Effect {
-    Effect {
-        part,
-        name: name.to_owned(),
-        text,
-        risk: Some(risk),
-    }
+    Effect { part, name: name.to_owned(), text, risk: Some(risk) }
 }
 
 /// The types that accept visitors who are refused now.
@@ -32,57 +27,34 @@ pub(super) fn opened_access(running: &Definition, wanted: &Definition) -> Vec<Ef
     let has_guard = |access: &AccessRules, spec: &InstanceTypeSpec| {
         access.login || spec.rules.login || !access.passwords.is_empty()
     };
-    let is_still_blocked =
-        |one: &Network| wanted.access.blocked.iter().any(|range| range.covers(one));
-    let opened = wanted
-        .types()
-        .filter(|one| one.is_public())
-        .filter_map(|new| {
-            // A new type has the same data as the others.
-            let old = running
-                .instance_type(&new.name)
-                .or_else(|| running.types().find(|one| one.is_public()))?;
-            let is_still_limited = |before: &Vec<Network>| {
-                let is_within = |list: &Vec<Network>| {
-                    !list.is_empty()
-                        && list
-                            .iter()
-                            .all(|one| before.iter().any(|range| range.covers(one)))
-                };
-                before.is_empty()
-                    || is_within(&wanted.access.networks)
-                    || is_within(&new.rules.networks)
+    let is_still_blocked = |one: &Network| wanted.access.blocked.iter().any(|range| range.covers(one));
+    let opened = wanted.types().filter(|one| one.is_public()).filter_map(|new| {
+        // A new type has the same data as the others.
+        let old = running.instance_type(&new.name).or_else(|| running.types().find(|one| one.is_public()))?;
+        let is_still_limited = |before: &Vec<Network>| {
+            let is_within = |list: &Vec<Network>| {
+                !list.is_empty() && list.iter().all(|one| before.iter().any(|range| range.covers(one)))
             };
-            let change = if !old.is_public() {
-                "gets a public address"
-            } else if has_guard(&running.access, old) && !has_guard(&wanted.access, new) {
-                "becomes public: visitors need no login and no password"
-            } else if has_guard(&running.access, old)
-                && exempts_more(&running.access, &wanted.access)
-            {
-                "accepts more requests without a login or a password"
-            } else if !is_still_limited(&running.access.networks)
-                || !is_still_limited(&old.rules.networks)
-                || !running.access.blocked.iter().all(is_still_blocked)
-            {
-                "accepts addresses that are refused now"
-            } else if new
-                .rules
-                .tcp
-                .iter()
-                .any(|port| !old.rules.tcp.contains(port))
-            {
-                "gets a public TCP port"
-            } else {
-                return None;
-            };
-            Some(effect(
-                Part::Access,
-                new.name.as_str(),
-                Risk::OpensAccess,
-                format!("`{}` {change}", new.name),
-            ))
-        });
+            before.is_empty() || is_within(&wanted.access.networks) || is_within(&new.rules.networks)
+        };
+        let change = if !old.is_public() {
+            "gets a public address"
+        } else if has_guard(&running.access, old) && !has_guard(&wanted.access, new) {
+            "becomes public: visitors need no login and no password"
+        } else if has_guard(&running.access, old) && exempts_more(&running.access, &wanted.access) {
+            "accepts more requests without a login or a password"
+        } else if !is_still_limited(&running.access.networks)
+            || !is_still_limited(&old.rules.networks)
+            || !running.access.blocked.iter().all(is_still_blocked)
+        {
+            "accepts addresses that are refused now"
+        } else if new.rules.tcp.iter().any(|port| !old.rules.tcp.contains(port)) {
+            "gets a public TCP port"
+        } else {
+            return None;
+        };
+        Some(effect(Part::Access, new.name.as_str(), Risk::OpensAccess, format!("`{}` {change}", new.name)))
+    });
     opened.collect()
 }
 
@@ -92,16 +64,10 @@ fn exempts_more(running: &AccessRules, wanted: &AccessRules) -> bool {
 }
 
 /// The keys of the secrets of `next` that differ from those of `current`, but that an earlier release had.
-pub(super) fn revived_keys(
-    application: &Application,
-    current: &Version,
-    next: &Version,
-) -> Vec<String> {
+pub(super) fn revived_keys(application: &Application, current: &Version, next: &Version) -> Vec<String> {
     let secrets = |version: &Version| {
-        let inherited = version
-            .workspace_secrets
-            .iter()
-            .map(|(name, sealed)| (name.to_string(), Value::Secret(sealed.clone())));
+        let inherited =
+            version.workspace_secrets.iter().map(|(name, sealed)| (name.to_string(), Value::Secret(sealed.clone())));
         inherited
             .chain(variables_of(&version.settings))
             .filter(|(key, value)| is_secret(key, value))
@@ -127,30 +93,21 @@ pub(super) fn revived_secret(key: &str, advice: &str) -> Effect {
 }
 
 fn volumes(definition: &Definition) -> impl Iterator<Item = &Volume> {
-    definition
-        .types()
-        .filter_map(|one| one.runtime.image())
-        .flat_map(|image| &image.volumes)
+    definition.types().filter_map(|one| one.runtime.image()).flat_map(|image| &image.volumes)
 }
 
 fn sql_database(definition: &Definition) -> Option<&ServiceSpec> {
     definition.used_services().find(|one| {
-        service::server(one.plugin.as_str())
-            .is_some_and(|server| [POSTGRES, MYSQL].contains(&server.shared))
+        service::server(one.plugin.as_str()).is_some_and(|server| [POSTGRES, MYSQL].contains(&server.shared))
     })
 }
 
 /// The stored data that is no longer used, or that several processes would write. `typed` names the application.
-pub(super) fn endangered_data(
-    running: &Definition,
-    wanted: &Definition,
-    typed: &str,
-) -> Vec<Effect> {
+pub(super) fn endangered_data(running: &Definition, wanted: &Definition, typed: &str) -> Vec<Effect> {
     let mut all = Vec::new();
     let mut add = |part, name: &str, text| all.push(effect(part, name, Risk::LosesData, text));
-    for service in running
-        .used_services()
-        .filter(|one| one.has_data() && wanted.used_services().all(|new| new.name != one.name))
+    for service in
+        running.used_services().filter(|one| one.has_data() && wanted.used_services().all(|new| new.name != one.name))
     {
         let name = service.name.as_str();
         if ![common::application::keep::SERVICE, VOLUMES].contains(&name) {
@@ -164,9 +121,7 @@ pub(super) fn endangered_data(
         }
     }
     let code = wanted.code.as_ref();
-    let inherited = code.map_or_else(Vec::new, |code| {
-        code.spec.inherited_paths(running.kept_paths())
-    });
+    let inherited = code.map_or_else(Vec::new, |code| code.spec.inherited_paths(running.kept_paths()));
     for path in running.kept_paths() {
         let name = path.to_string();
         if inherited.contains(path) {
@@ -184,9 +139,7 @@ pub(super) fn endangered_data(
                 ),
             );
         } else if let (None, Some(database)) = (sql_database(running), sql_database(wanted))
-            && SQLITE_EXTENSIONS
-                .iter()
-                .any(|ending| name.ends_with(ending))
+            && SQLITE_EXTENSIONS.iter().any(|ending| name.ends_with(ending))
         {
             add(
                 Part::KeptPath,
@@ -215,19 +168,10 @@ fn endangered_volumes(running: &Definition, wanted: &Definition, typed: &str) ->
             ),
         );
     }
-    for spec in wanted.types().filter(|one| {
-        one.runtime
-            .image()
-            .is_some_and(|image| !image.volumes.is_empty())
-    }) {
+    for spec in wanted.types().filter(|one| one.runtime.image().is_some_and(|image| !image.volumes.is_empty())) {
         let most = |definition: &Definition| {
-            let scale = definition
-                .instance_type(&spec.name)
-                .and_then(|one| one.scale.as_ref());
-            scale
-                .map(|one| one.max)
-                .max(definition.quantities.get(&spec.name).copied())
-                .unwrap_or_default()
+            let scale = definition.instance_type(&spec.name).and_then(|one| one.scale.as_ref());
+            scale.map(|one| one.max).max(definition.quantities.get(&spec.name).copied()).unwrap_or_default()
         };
         if most(running) <= 1 && most(wanted) > 1 {
             add(

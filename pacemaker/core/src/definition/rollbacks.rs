@@ -12,42 +12,22 @@ use crate::state::State;
 
 impl ReleaseChange<'_> {
     pub(super) fn revived_secrets(&self) -> Vec<Effect> {
-        let advice = if self.next.is_untried {
-            ""
-        } else {
-            ": `pm rollback --code-only` keeps today's settings"
-        };
+        let advice = if self.next.is_untried { "" } else { ": `pm rollback --code-only` keeps today's settings" };
         let keys = revived_keys(self.application, self.current, self.next);
         keys.iter().map(|key| revived_secret(key, advice)).collect()
     }
 
     /// The warning if the next release has code that last ran before a safe update.
     pub(super) fn migrated_data(&self) -> Option<Effect> {
-        let Self {
-            state,
-            application,
-            current,
-            next,
-        } = *self;
+        let Self { state, application, current, next } = *self;
         let has_same_code = |version: &&Version| {
-            version.source == next.source
-                && version.spec.image_sources() == next.spec.image_sources()
+            version.source == next.source && version.spec.image_sources() == next.spec.image_sources()
         };
-        let ran = application
-            .versions
-            .values()
-            .filter(|version| !version.is_untried);
-        let last_use = ran
-            .filter(has_same_code)
-            .map(|version| version.number)
-            .max()?;
+        let ran = application.versions.values().filter(|version| !version.is_untried);
+        let last_use = ran.filter(has_same_code).map(|version| version.number).max()?;
         let mut updates = application.update_sets.iter();
-        let (update, set) =
-            updates.find(|(update, _)| last_use < **update && **update <= current.number)?;
-        let mut backups = application
-            .backups
-            .values()
-            .flat_map(|backups| &backups.kept);
+        let (update, set) = updates.find(|(update, _)| last_use < **update && **update <= current.number)?;
+        let mut backups = application.backups.values().flat_map(|backups| &backups.kept);
         let remedy = if backups.any(|backup| backup.set.is_some_and(|own| own.number == *set)) {
             let typed = state.typed(application.id);
             format!(
@@ -56,27 +36,17 @@ impl ReleaseChange<'_> {
         } else {
             "the backup from before it has been deleted".to_owned()
         };
-        let text = format!(
-            "the older code gets the data as the update to release {update} has left it: {remedy}"
-        );
+        let text = format!("the older code gets the data as the update to release {update} has left it: {remedy}");
         Some(Effect::note(text, Some(Risk::LosesData)))
     }
 }
 
 impl State {
     /// The reason why the platform has rolled a release back, and the secrets that this has revived.
-    pub(crate) fn describe_retreat(
-        &self,
-        application: &Application,
-        version: &Version,
-    ) -> Option<String> {
+    pub(crate) fn describe_retreat(&self, application: &Application, version: &Version) -> Option<String> {
         let reason = version.retreat.as_ref()?;
-        let restored = application
-            .current_version()
-            .filter(|current| current.number < version.number);
-        let keys = restored.map_or_else(Vec::new, |restored| {
-            revived_keys(application, version, restored)
-        });
+        let restored = application.current_version().filter(|current| current.number < version.number);
+        let keys = restored.map_or_else(Vec::new, |restored| revived_keys(application, version, restored));
         if keys.is_empty() {
             return Some(reason.clone());
         }
@@ -95,18 +65,12 @@ impl State {
         let application = self.applications.get(&job.application)?;
         let restored = application.versions.get(&job.version_number)?;
         let mut versions = application.versions.values();
-        let failed = versions
-            .rfind(|version| version.created <= job.created && version.retreat.is_some())?;
+        let failed = versions.rfind(|version| version.created <= job.created && version.retreat.is_some())?;
         let with = |release| self.definition_of(application).rolled_back(release);
         let mut effects = with(failed).differences(&with(restored));
         let keys = revived_keys(application, failed, restored);
         effects.extend(keys.iter().map(|key| revived_secret(key, "")));
         let workspace = self.stub_of(application.workspace).ok()?;
-        Some(
-            effects
-                .into_iter()
-                .map(|effect| effect.on(&workspace, &application.name))
-                .collect(),
-        )
+        Some(effects.into_iter().map(|effect| effect.on(&workspace, &application.name)).collect())
     }
 }

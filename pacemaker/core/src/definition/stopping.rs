@@ -27,14 +27,7 @@ impl LogCommand for SetStopped {
     const NEEDS: Option<Feature> = Some(Feature::Definitions);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::application(
-            self.application,
-            if self.is_stopped {
-                "stopped"
-            } else {
-                "started"
-            },
-        ))
+        Some(AuditMessage::application(self.application, if self.is_stopped { "stopped" } else { "started" }))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -46,11 +39,7 @@ impl LogCommand for SetStopped {
         Ok(if self.is_stopped {
             change.begin_job(JobKind::Stop, target, &[StepName::Stop])
         } else {
-            change.begin_job(
-                JobKind::Start,
-                target,
-                &[StepName::Start, StepName::Healthy],
-            )
+            change.begin_job(JobKind::Start, target, &[StepName::Start, StepName::Healthy])
         })
     }
 }
@@ -60,8 +49,7 @@ impl Transition<'_> {
     pub(crate) fn set_stopped(&mut self, id: ApplicationId, stopped: Option<Stopped>) {
         if let Some(application) = self.application(id) {
             // Routers hold requests until the instances run.
-            application.is_resuming |=
-                application.stopped.is_some() && application.stopped != stopped;
+            application.is_resuming |= application.stopped.is_some() && application.stopped != stopped;
             application.stopped = stopped;
         }
         self.adopt_crons(id);
@@ -71,16 +59,13 @@ impl Transition<'_> {
 impl Application {
     /// True if the instances of a type do not run, because the application is stopped.
     pub fn has_stopped(&self, spec: &InstanceTypeSpec) -> bool {
-        self.stopped
-            .is_some_and(|stopped| stopped != Stopped::Background || spec.standalone)
+        self.stopped.is_some_and(|stopped| stopped != Stopped::Background || spec.standalone)
     }
 
     /// Refuses changes to a preview whose data is still the original's.
     pub(crate) fn check_scrubbed(&self) -> Result<(), Rejection> {
         if self.stopped == Some(Stopped::Unscrubbed) {
-            return Err(
-                RejectionCode::VersionState.with("the data of this preview has not been scrubbed")
-            );
+            return Err(RejectionCode::VersionState.with("the data of this preview has not been scrubbed"));
         }
         Ok(())
     }

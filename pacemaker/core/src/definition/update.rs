@@ -28,30 +28,20 @@ use crate::transition::Transition;
 
 impl State {
     /// True if a version is deployed as a safe update: by request, or because it has other code and its manifest says so.
-    pub(crate) fn needs_backup_first(
-        &self,
-        application: &Application,
-        next: &Version,
-        is_requested: bool,
-    ) -> bool {
+    pub(crate) fn needs_backup_first(&self, application: &Application, next: &Version, is_requested: bool) -> bool {
         let is_due = application.current_version().is_some_and(|current| {
-            let has_other_code = (&current.source, current.spec.image_sources())
-                != (&next.source, next.spec.image_sources());
-            is_requested
-                || has_other_code
-                    && (next.spec.backs_up || next.spec.images().any(|image| image.is_updated))
+            let has_other_code =
+                (&current.source, current.spec.image_sources()) != (&next.source, next.spec.image_sources());
+            is_requested || has_other_code && (next.spec.backs_up || next.spec.images().any(|image| image.is_updated))
         });
-        is_due
-            && self.supports(Feature::SafeUpdates)
-            && !self.copied_services(application).is_empty()
+        is_due && self.supports(Feature::SafeUpdates) && !self.copied_services(application).is_empty()
     }
 }
 
 impl Application {
     /// True while an update keeps its current release from running, and routers hold its requests.
     pub fn is_updating(&self) -> bool {
-        self.update
-            .is_some_and(|update| update.stage > UpdateStage::Waiting)
+        self.update.is_some_and(|update| update.stage > UpdateStage::Waiting)
     }
 
     /// True while no cron fires.
@@ -62,12 +52,9 @@ impl Application {
 
     /// True for a private server that the release commands of an update may need now.
     pub(crate) fn serves_migration(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
-        let update = self
-            .update
-            .filter(|one| one.stage == UpdateStage::Migrating);
+        let update = self.update.filter(|one| one.stage == UpdateStage::Migrating);
         let next = update.and_then(|update| self.versions.get(&update.version));
-        next.is_some_and(|next| next.spec.release.is_some())
-            && self.is_private_server(version, spec)
+        next.is_some_and(|next| next.spec.release.is_some()) && self.is_private_server(version, spec)
     }
 
     /// True for a private image of the current release that others connect to, such as a database.
@@ -111,19 +98,12 @@ impl Transition<'_> {
     }
 
     /// Begins the next stage. Fails as busy if the present one is not done.
-    fn next_stage(
-        &mut self,
-        id: ApplicationId,
-        mut update: Update,
-    ) -> Result<Option<Update>, Rejection> {
+    fn next_stage(&mut self, id: ApplicationId, mut update: Update) -> Result<Option<Update>, Rejection> {
         let state = &*self.state;
         let application = state.find_application(id)?;
         let step = state.jobs.get(&update.job).and_then(JobRecord::step);
         update.stage = match update.stage {
-            UpdateStage::Preparing
-            | UpdateStage::Waiting
-            | UpdateStage::Stopping
-            | UpdateStage::BackingUp
+            UpdateStage::Preparing | UpdateStage::Waiting | UpdateStage::Stopping | UpdateStage::BackingUp
                 if step.is_none() =>
             {
                 return Ok(None);
@@ -144,10 +124,7 @@ impl Transition<'_> {
             }
             UpdateStage::Stopping => {
                 wait_until(state.is_quiet(application))?;
-                let backup = BackUpSet {
-                    application: id,
-                    is_for_cluster: false,
-                };
+                let backup = BackUpSet { application: id, is_for_cluster: false };
                 backup.apply(self)?;
                 let last = self.state.find_application(id)?.last_set.as_ref();
                 update.set = last.map(|set| set.number);
@@ -165,10 +142,7 @@ impl Transition<'_> {
             UpdateStage::Starting => return Err(RejectionCode::Busy.with("")),
             UpdateStage::Reverting => {
                 wait_until(state.is_quiet(application))?;
-                let restore = RestoreSet {
-                    application: id,
-                    set: update.set,
-                };
+                let restore = RestoreSet { application: id, set: update.set };
                 restore.apply(self)?;
                 UpdateStage::Restoring
             }
@@ -195,10 +169,7 @@ impl Transition<'_> {
             "The data goes back to set {set}, from before the update, and the replaced data is kept for a week"
         );
         self.add_to_failure(update, &text);
-        Some(Update {
-            stage: UpdateStage::Reverting,
-            ..update
-        })
+        Some(Update { stage: UpdateStage::Reverting, ..update })
     }
 
     /// Ends an update whose backup or restore has failed.
@@ -223,10 +194,7 @@ impl Transition<'_> {
     }
 
     fn add_to_failure(&mut self, update: Update, sentence: &str) {
-        if let Some(failure) = self
-            .job(update.job)
-            .and_then(|one| one.job.failure.as_mut())
-        {
+        if let Some(failure) = self.job(update.job).and_then(|one| one.job.failure.as_mut()) {
             failure.message = format!("{}. {sentence}", failure.message.trim_end_matches('.'));
         }
     }
@@ -238,13 +206,7 @@ impl Transition<'_> {
         let Some(application) = application else {
             return;
         };
-        if records_sets
-            && let Some(Update {
-                version,
-                set: Some(set),
-                ..
-            }) = application.update
-        {
+        if records_sets && let Some(Update { version, set: Some(set), .. }) = application.update {
             application.update_sets.insert(version, set);
             if application.update_sets.len() > VERSIONS_PER_APPLICATION_MAX {
                 application.update_sets.pop_first();

@@ -28,17 +28,11 @@ pub(crate) fn settings_of(variables: &Variables) -> Result<Settings<Value>, Reje
     let mut settings = Settings::default();
     for (key, value) in variables {
         let name: VariableName = variable_name(key).parse().map_err(invalid)?;
-        if matches!(value, Value::Plain(text) if text.len() > VALUE_MAX_BYTES || text.contains('\0'))
-        {
-            return Err(invalid(format!(
-                "`{name}` has more than {VALUE_MAX_BYTES} bytes, or a null character"
-            )));
+        if matches!(value, Value::Plain(text) if text.len() > VALUE_MAX_BYTES || text.contains('\0')) {
+            return Err(invalid(format!("`{name}` has more than {VALUE_MAX_BYTES} bytes, or a null character")));
         }
         let target = match key.split_once('/') {
-            Some((of, _)) => settings
-                .types
-                .entry(InstanceTypeName::parse(of).map_err(invalid)?)
-                .or_default(),
+            Some((of, _)) => settings.types.entry(InstanceTypeName::parse(of).map_err(invalid)?).or_default(),
             None => &mut settings.all,
         };
         target.insert(name, value.clone());
@@ -77,29 +71,17 @@ impl State {
         if application.current.is_none() {
             (application.settings, application.overrides) = (settings_of(&variables)?, overrides);
         }
-        for service in services
-            .iter()
-            .filter(|one| !application.attached.contains(one))
-        {
+        for service in services.iter().filter(|one| !application.attached.contains(one)) {
             crate::services::attached::check_name(&service.name)?;
-            self.check_service(
-                &self.stub_of(application.workspace)?,
-                Some(&application),
-                service,
-            )?;
+            self.check_service(&self.stub_of(application.workspace)?, Some(&application), service)?;
         }
         self.define_domains(&mut application, domains)?;
         let rules = &mut application.rules;
         rules.pages.clear();
         rules.access = access;
-        rules.maintenance = maintenance.map(|(one, html)| Maintenance {
-            page: html.map(|html| rules.store(html)),
-            ..one
-        });
-        rules.error_pages = error_pages
-            .into_iter()
-            .map(|(status, html)| (status, rules.store(html)))
-            .collect();
+        rules.maintenance =
+            maintenance.map(|(one, html)| Maintenance { page: html.map(|html| rules.store(html)), ..one });
+        rules.error_pages = error_pages.into_iter().map(|(status, html)| (status, rules.store(html))).collect();
         rules.check()?;
         settings_of(&previews.variables)?;
         Ok(Application {
@@ -120,20 +102,15 @@ impl State {
         domains: BTreeMap<HostPattern, DomainDocument>,
     ) -> Result<(), Rejection> {
         let redirects = &mut application.rules.redirects;
-        application.domains.retain(|name, _| {
-            domains
-                .get(name)
-                .is_some_and(|one| one.redirect_to.as_ref() == redirects.get(name))
-        });
+        application
+            .domains
+            .retain(|name, _| domains.get(name).is_some_and(|one| one.redirect_to.as_ref() == redirects.get(name)));
         redirects.retain(|name, _| application.domains.contains_key(name));
         for (name, domain) in domains {
             if !application.domains.contains_key(&name) {
                 check_domain(self, application, &name, domain.redirect_to.as_ref())?;
             }
-            application
-                .rules
-                .redirects
-                .extend(domain.redirect_to.map(|target| (name.clone(), target)));
+            application.rules.redirects.extend(domain.redirect_to.map(|target| (name.clone(), target)));
             application.domains.insert(name, domain.instance_type);
         }
         Ok(())
@@ -146,64 +123,27 @@ impl State {
         author: Option<&str>,
     ) -> Result<(), Rejection> {
         let is_new = !self.applications.contains_key(&application.id);
-        let known: Vec<_> = self
-            .shared_channels(application.id)
-            .map(|(_, one)| one)
-            .collect();
-        let added = wanted
-            .channels
-            .iter()
-            .filter(|one| !known.contains(one))
-            .count();
-        let own_channels = self
-            .channels()
-            .filter(|(_, one)| one.by.as_deref() == author)
-            .count();
-        let overrides = wanted
-            .overrides
-            .values()
-            .flatten()
-            .map(|(key, value)| key.len().saturating_add(value.len()));
+        let known: Vec<_> = self.shared_channels(application.id).map(|(_, one)| one).collect();
+        let added = wanted.channels.iter().filter(|one| !known.contains(one)).count();
+        let own_channels = self.channels().filter(|(_, one)| one.by.as_deref() == author).count();
+        let overrides = wanted.overrides.values().flatten().map(|(key, value)| key.len().saturating_add(value.len()));
         let sizes = [
-            (
-                "applications",
-                self.applications.len().saturating_add(usize::from(is_new)),
-                APPLICATIONS_MAX,
-            ),
-            (
-                "channels",
-                self.channels().count().saturating_add(added),
-                CHANNELS_MAX,
-            ),
-            (
-                "channels from one user",
-                own_channels.saturating_add(added),
-                CHANNELS_PER_AUTHOR_MAX,
-            ),
-            (
-                "log drains",
-                wanted.drains.len(),
-                LOG_DRAINS_PER_APPLICATION_MAX,
-            ),
+            ("applications", self.applications.len().saturating_add(usize::from(is_new)), APPLICATIONS_MAX),
+            ("channels", self.channels().count().saturating_add(added), CHANNELS_MAX),
+            ("channels from one user", own_channels.saturating_add(added), CHANNELS_PER_AUTHOR_MAX),
+            ("log drains", wanted.drains.len(), LOG_DRAINS_PER_APPLICATION_MAX),
             ("added crons", wanted.crons.len(), ADDED_CRONS_MAX),
             ("domains", wanted.domains.len(), HOSTNAMES_PER_VERSION_MAX),
-            (
-                "kept paths",
-                wanted.keep.len(),
-                common::application::keep::PATHS_MAX,
-            ),
+            ("kept paths", wanted.keep.len(), common::application::keep::PATHS_MAX),
             ("added services", wanted.services.len(), ADDED_SERVICES_MAX),
             ("bytes of overrides", overrides.sum(), VALUE_MAX_BYTES),
-            (
-                "bytes of a command",
-                wanted.previews.scrub.as_ref().map_or(0, String::len),
-                VALUE_MAX_BYTES,
-            ),
+            ("bytes of a command", wanted.previews.scrub.as_ref().map_or(0, String::len), VALUE_MAX_BYTES),
         ];
         match sizes.into_iter().find(|(_, count, limit)| count > limit) {
-            Some((what, count, limit)) => Err(RejectionCode::LimitExceeded.with(format!(
-                "there would be {count} {what}, but the limit is {limit}"
-            ))),
+            Some((what, count, limit)) => {
+                Err(RejectionCode::LimitExceeded
+                    .with(format!("there would be {count} {what}, but the limit is {limit}")))
+            }
             None => self.check_crons(Some(application), wanted.crons.len()),
         }
     }
@@ -211,20 +151,14 @@ impl State {
 
 impl Transition<'_> {
     /// Stores the result of [`State::defined`]. A release may have changed the other fields of the record since.
-    pub(super) fn write_definition(
-        &mut self,
-        mut defined: Application,
-        before: &Definition,
-        wanted: &Definition,
-    ) {
+    pub(super) fn write_definition(&mut self, mut defined: Application, before: &Definition, wanted: &Definition) {
         let (id, index) = (defined.id, self.index());
         let remembers = self.state.supports(Feature::HeldCommits);
         if let Some(application) = self.application(id) {
             (application.settings, application.overrides) = (defined.settings, defined.overrides);
             (application.attached, application.keep) = (defined.attached, defined.keep);
             (application.domains, application.rules) = (defined.domains, defined.rules);
-            (application.added_crons, application.previews) =
-                (defined.added_crons, defined.previews);
+            (application.added_crons, application.previews) = (defined.added_crons, defined.previews);
             if before.repository != wanted.repository {
                 if remembers && let Some(repository) = &mut defined.repository {
                     repository.remember(application);
@@ -234,67 +168,34 @@ impl Transition<'_> {
             }
         }
         self.release_claims(id);
-        self.state
-            .claims
-            .extend(wanted.domains.keys().map(|name| (name.to_string(), id)));
+        self.state.claims.extend(wanted.domains.keys().map(|name| (name.to_string(), id)));
         self.set_stopped(id, defined.stopped);
-        for key in before
-            .crons
-            .keys()
-            .filter(|key| wanted.crons.get(key) != before.crons.get(key))
-        {
+        for key in before.crons.keys().filter(|key| wanted.crons.get(key) != before.crons.get(key)) {
             self.retire_cron(id, key, "the cron was changed");
             self.redefine_cron(id, key);
         }
         let drains = self.state.log_drains(id).iter();
-        let kept: Vec<_> = drains
-            .filter(|one| wanted.drains.iter().any(|(_, url)| *url == one.url))
-            .map(|one| one.id)
-            .collect();
+        let kept: Vec<_> =
+            drains.filter(|one| wanted.drains.iter().any(|(_, url)| *url == one.url)).map(|one| one.id).collect();
         self.remove_log_drains(id, |drain| !kept.contains(&drain));
-        for (receiver, url) in wanted
-            .drains
-            .iter()
-            .filter(|one| !before.drains.contains(one))
-        {
+        for (receiver, url) in wanted.drains.iter().filter(|one| !before.drains.contains(one)) {
             self.insert_log_drain(id, receiver, url);
         }
-        let removed = self
-            .state
-            .shared_channels(id)
-            .filter(|(_, one)| !wanted.channels.contains(one));
+        let removed = self.state.shared_channels(id).filter(|(_, one)| !wanted.channels.contains(one));
         for (channel, _) in removed.collect::<Vec<_>>() {
             self.state.notifications.channels.remove(&channel);
         }
-        for channel in wanted
-            .channels
-            .iter()
-            .filter(|one| !before.channels.contains(one))
-        {
-            self.insert_channel(Subscription {
-                scope: Scope::Application(id),
-                ..channel.clone()
-            });
+        for channel in wanted.channels.iter().filter(|one| !before.channels.contains(one)) {
+            self.insert_channel(Subscription { scope: Scope::Application(id), ..channel.clone() });
         }
     }
 }
 
 impl Application {
-    pub(crate) fn undo_definition(
-        &mut self,
-        DefinitionUndo {
-            services,
-            keep,
-            followed,
-        }: DefinitionUndo,
-    ) {
+    pub(crate) fn undo_definition(&mut self, DefinitionUndo { services, keep, followed }: DefinitionUndo) {
         // A path whose files were carried over is kept by all releases.
-        let kept = self
-            .current_version()
-            .map(|one| one.spec.keep.clone())
-            .unwrap_or_default();
-        self.keep
-            .retain(|path| keep.contains(path) || path.is_in(&kept));
+        let kept = self.current_version().map(|one| one.spec.keep.clone()).unwrap_or_default();
+        self.keep.retain(|path| keep.contains(path) || path.is_in(&kept));
         self.attached = services;
         if let Some(new) = &mut self.followed {
             **new = Definition {

@@ -56,19 +56,14 @@ impl LogCommand for Deployment {
         let (state, name) = (&*change.state, &self.release.spec.application);
         let workspace = state.find_workspace(&self.release.workspace)?.id;
         let application = state.application_by_name(workspace, name).cloned();
-        let application = application
-            .unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
+        let application = application.unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
         if state.definition_of(&application) != *self.before {
-            return Err(stale(format!(
-                "`{name}` was changed at the same time: try again"
-            )));
+            return Err(stale(format!("`{name}` was changed at the same time: try again")));
         }
         if let Some(wanted) = self.changed_definition() {
             state.defined(application, &wanted, change.by.as_deref())?;
         }
-        let outcome = self.release.apply_with(change, |application, version| {
-            self.complete(application, version)
-        })?;
+        let outcome = self.release.apply_with(change, |application, version| self.complete(application, version))?;
         change.observe_deployment(&outcome, self.observation.as_ref());
         Ok(outcome)
     }
@@ -77,18 +72,11 @@ impl LogCommand for Deployment {
 impl Deployment {
     /// The new definition with the old code; none if that is the old definition.
     fn changed_definition(&self) -> Option<Definition> {
-        let wanted = Definition {
-            code: self.before.code.clone(),
-            ..(*self.wanted).clone()
-        };
+        let wanted = Definition { code: self.before.code.clone(), ..(*self.wanted).clone() };
         (wanted != *self.before).then_some(wanted)
     }
 
-    fn complete(
-        &self,
-        application: &mut Application,
-        version: &mut Version,
-    ) -> Result<(), Rejection> {
+    fn complete(&self, application: &mut Application, version: &mut Version) -> Result<(), Rejection> {
         // The version already has the settings that a promotion copies.
         let mut variables = variables_of(&version.settings);
         variables.extend(self.wanted.variables.clone());

@@ -45,18 +45,13 @@ impl<'a> Draft<'a> {
         let workspace = state.find_workspace(&request.workspace)?.id;
         let name = &request.checked.spec.application;
         let application = state.application_by_name(workspace, name).cloned();
-        let application = application
-            .unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
+        let application = application.unwrap_or_else(|| Application::new(&state.counters, workspace, name.clone()));
         let before = state.definition_of(&application);
         let mut wanted = before.clone();
-        if let CodeSource::Promotion(original) | CodeSource::PromotionWithSettings(original) =
-            request.options.source
-        {
+        if let CodeSource::Promotion(original) | CodeSource::PromotionWithSettings(original) = request.options.source {
             wanted = wanted.promoted(state.definition_of(state.find_application(original)?));
         }
-        let imported = application
-            .current_or_newest()
-            .map(|version| version.imported.clone());
+        let imported = application.current_or_newest().map(|version| version.imported.clone());
         Ok(Self {
             state,
             request,
@@ -87,8 +82,8 @@ impl<'a> Draft<'a> {
     /// Refuses the code and the settings of the current release, if the request asks for that.
     pub(super) fn check_changed(&self) -> Result<(), DeploymentError> {
         // A running job may be about to replace the current release.
-        let is_checked = self.request.options.source == CodeSource::ChangedUpload
-            && self.application.busy_with().is_none();
+        let is_checked =
+            self.request.options.source == CodeSource::ChangedUpload && self.application.busy_with().is_none();
         match self.application.current_version() {
             Some(current)
                 if is_checked
@@ -97,9 +92,7 @@ impl<'a> Draft<'a> {
                     && self.wanted == self.before =>
             {
                 let number = current.number;
-                Err(DeploymentError::Unchanged(format!(
-                    "Release {number} has the same files and the same manifest."
-                )))
+                Err(DeploymentError::Unchanged(format!("Release {number} has the same files and the same manifest.")))
             }
             Some(_) | None => Ok(()),
         }
@@ -114,14 +107,9 @@ impl<'a> Draft<'a> {
         }
         let types = self.spec.instance_types.iter_mut();
         for spec in types.filter(|spec| scaled.contains(&spec.name) || spec.scale.is_some()) {
-            let before =
-                self.state
-                    .quantity_of(&self.request.workspace, &self.application.name, &spec.name);
+            let before = self.state.quantity_of(&self.request.workspace, &self.application.name, &spec.name);
             let quantity = before.unwrap_or(spec.quantity);
-            spec.quantity = spec
-                .scale
-                .as_ref()
-                .map_or(quantity, |scale| scale.clamp_quantity(quantity));
+            spec.quantity = spec.scale.as_ref().map_or(quantity, |scale| scale.clamp_quantity(quantity));
         }
         Ok(())
     }
@@ -129,57 +117,34 @@ impl<'a> Draft<'a> {
     /// Adapts the release to the nodes, the workspace and the protocol version.
     pub(super) fn fit_to_cluster(&mut self) {
         let (state, content) = (self.state, &self.request.content);
-        if state.supports(Feature::FetchedLanguages)
-            && (content.package.is_none() || content.has_fetched_languages)
-        {
+        if state.supports(Feature::FetchedLanguages) && (content.package.is_none() || content.has_fetched_languages) {
             state.fetch_missing_languages(&mut self.spec);
         }
         if let Some(prepare) = &mut self.spec.prepare {
             prepare.is_clean = self.request.options.clean;
         }
-        self.notices
-            .extend(state.drop_hostnames(&self.request.workspace, &mut self.spec));
+        self.notices.extend(state.drop_hostnames(&self.request.workspace, &mut self.spec));
         drop_unsupported(&mut self.spec, state.protocol);
     }
 
     pub(super) fn finish(self) -> Result<DerivedDeployment, Rejection> {
         let (state, request, release) = (self.state, self.request, self.release());
-        state.check_required(
-            &self.application,
-            &release,
-            settings_of(&self.wanted.variables)?,
-        )?;
+        state.check_required(&self.application, &release, settings_of(&self.wanted.variables)?)?;
         let story = JobStory {
-            plan: self
-                .notices
-                .iter()
-                .map(|notice| PlanItem::notice(&notice.message))
-                .collect(),
+            plan: self.notices.iter().map(|notice| PlanItem::notice(&notice.message)).collect(),
             first_steps: self.first_steps(),
             ..JobStory::default()
         };
         let mut bytes = 0_usize;
-        let seeds = request
-            .options
-            .seeds
-            .clone()
-            .into_iter()
-            .take_while(|(directory, entries)| {
-                bytes = entries
-                    .keys()
-                    .chain([directory])
-                    .map(String::len)
-                    .fold(bytes, usize::saturating_add);
-                bytes <= SEEDS_MAX_BYTES
-            });
+        let seeds = request.options.seeds.clone().into_iter().take_while(|(directory, entries)| {
+            bytes = entries.keys().chain([directory]).map(String::len).fold(bytes, usize::saturating_add);
+            bytes <= SEEDS_MAX_BYTES
+        });
         let deployment = Deployment {
             observation: self.observation(),
             request: request.id.clone(),
             before: Box::new(self.before),
-            wanted: Box::new(Definition {
-                code: None,
-                ..self.wanted
-            }),
+            wanted: Box::new(Definition { code: None, ..self.wanted }),
             release,
             imported: self.imported,
             seeds: request.options.source.is_upload().then(|| seeds.collect()),
@@ -193,21 +158,15 @@ impl<'a> Draft<'a> {
 
     fn observation(&self) -> Option<Observation> {
         let options = &self.request.options;
-        let is_possible = options.promote
-            && !options.is_observed_by_caller
-            && self.state.supports(Feature::FirstStarts);
+        let is_possible =
+            options.promote && !options.is_observed_by_caller && self.state.supports(Feature::FirstStarts);
         let is_planned = options.source.is_upload() && self.spec.has_current_plan();
-        let observation = options
-            .observation
-            .clone()
-            .or_else(|| is_planned.then(Observation::default));
+        let observation = options.observation.clone().or_else(|| is_planned.then(Observation::default));
         if is_possible { observation } else { None }
     }
 
     fn release(&self) -> Deploy {
-        let DeploymentRequest {
-            content, options, ..
-        } = self.request;
+        let DeploymentRequest { content, options, .. } = self.request;
         let has_revisions = self.state.supports(Feature::Revisions);
         let has_origins = self.state.supports(Feature::Origins);
         Deploy {
@@ -229,10 +188,7 @@ impl<'a> Draft<'a> {
     /// The first steps of a recipe that is being installed. They keep `${URL}` until the release has one.
     fn first_steps(&self) -> Option<String> {
         let recipe = self.request.checked.recipe.as_ref()?;
-        let steps = interpolate(&recipe.first_steps, &|name| match (
-            name,
-            self.wanted.variables.get(name),
-        ) {
+        let steps = interpolate(&recipe.first_steps, &|name| match (name, self.wanted.variables.get(name)) {
             ("URL", _) => Some("${URL}".to_owned()),
             ("APP", _) => Some(self.typed()),
             (_, Some(Value::Plain(text))) => Some(text.clone()),
@@ -246,9 +202,7 @@ impl<'a> Draft<'a> {
 fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
     spec.skips_comparison &= protocol.supports(Feature::OptionalComparison);
     if !protocol.supports(Feature::Toolchains) {
-        spec.services
-            .iter_mut()
-            .for_each(|service| service.version = None);
+        spec.services.iter_mut().for_each(|service| service.version = None);
     }
     if !protocol.supports(Feature::Overlap) {
         for instance_type in &mut spec.instance_types {
@@ -265,10 +219,7 @@ fn drop_unsupported(spec: &mut VersionSpec, protocol: ProtocolVersion) {
         // The first release accepted these, but they had no effect.
         spec.release = None;
         for instance_type in &mut spec.instance_types {
-            instance_type.limits = Limits {
-                disk: instance_type.limits.disk,
-                ..Limits::default()
-            };
+            instance_type.limits = Limits { disk: instance_type.limits.disk, ..Limits::default() };
         }
     }
 }

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::image::interpolation::{interpolate, names};
-use common::application::image::{
-    Capability, ImageConfig, NOTICE_KEY, VOLUMES, VOLUMES_MAX, is_reference,
-};
+use common::application::image::{Capability, ImageConfig, NOTICE_KEY, VOLUMES, VOLUMES_MAX, is_reference};
 use common::application::{InstanceTypeSpec, VersionSpec};
 use common::id::InstanceTypeName;
 use common::manifest::{image_templates, with_image};
@@ -39,9 +37,7 @@ pub struct ResolvedImage {
 
 /// The volumes of a release cannot be stored.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error(
-    "an image can have at most {VOLUMES_MAX} volumes, and next to volumes, no service can be named `{VOLUMES}`"
-)]
+#[error("an image can have at most {VOLUMES_MAX} volumes, and next to volumes, no service can be named `{VOLUMES}`")]
 pub struct VolumesError;
 
 /// Pins the types that run these images, and adds the service for their volumes.
@@ -58,12 +54,8 @@ pub fn pin_images<'a>(
             instance_type.pin(&image.digest, &image.config);
         }
     }
-    let fits = spec
-        .images()
-        .all(|image| image.volumes.len() <= VOLUMES_MAX);
-    (fits && spec.store_volumes())
-        .then_some(())
-        .ok_or(VolumesError)
+    let fits = spec.images().all(|image| image.volumes.len() <= VOLUMES_MAX);
+    (fits && spec.store_volumes()).then_some(()).ok_or(VolumesError)
 }
 
 impl Draft<'_> {
@@ -76,8 +68,7 @@ impl Draft<'_> {
         for (of, template) in image_templates(&self.manifest) {
             let image = settings.fill(&of, &template, self.surroundings.open)?;
             let filled = with_image(&self.manifest, &of, &image);
-            self.manifest = filled
-                .ok_or_else(|| invalid(format!("`{of}` has `image_template` without `image`")))?;
+            self.manifest = filled.ok_or_else(|| invalid(format!("`{of}` has `image_template` without `image`")))?;
         }
         Ok(())
     }
@@ -97,28 +88,15 @@ impl Draft<'_> {
             }
         }
         let known = self.surroundings.images;
-        let missing: Vec<_> = lookups
-            .iter()
-            .filter(|lookup| !known.contains_key(*lookup))
-            .cloned()
-            .collect();
+        let missing: Vec<_> = lookups.iter().filter(|lookup| !known.contains_key(*lookup)).cloned().collect();
         if !missing.is_empty() {
             return Err(DeploymentError::ImagesNeeded(missing));
         }
         if self.spec.images().next().is_some() {
-            pin_images(
-                &mut self.spec,
-                known.iter().filter(|(lookup, _)| lookups.contains(*lookup)),
-            )?;
+            pin_images(&mut self.spec, known.iter().filter(|(lookup, _)| lookups.contains(*lookup)))?;
         }
-        let before: BTreeSet<_> = pinned
-            .iter()
-            .filter_map(|spec| Some(&spec.runtime.image()?.source))
-            .collect();
-        if is_pull
-            && before == self.spec.image_sources()
-            && !before.iter().any(|source| source.is_built())
-        {
+        let before: BTreeSet<_> = pinned.iter().filter_map(|spec| Some(&spec.runtime.image()?.source)).collect();
+        if is_pull && before == self.spec.image_sources() && !before.iter().any(|source| source.is_built()) {
             let reason = "The current release has no image of which there is a newer one.";
             return Err(DeploymentError::Unchanged(reason.to_owned()));
         }
@@ -133,22 +111,9 @@ impl Draft<'_> {
         let current = self.application.current_version();
         let images = current.iter().flat_map(|version| version.spec.images());
         let held = images.filter(|image| !is_pull && image.interpolates && !image.is_updated);
-        let held: BTreeMap<_, _> = held
-            .filter_map(|image| image.source.in_registry())
-            .collect();
-        let names = self
-            .spec
-            .instance_types
-            .iter()
-            .filter_map(InstanceTypeSpec::image_reference);
-        names
-            .map(|name| {
-                (
-                    name.to_owned(),
-                    held.get(name).copied().flatten().map(str::to_owned),
-                )
-            })
-            .collect()
+        let held: BTreeMap<_, _> = held.filter_map(|image| image.source.in_registry()).collect();
+        let names = self.spec.instance_types.iter().filter_map(InstanceTypeSpec::image_reference);
+        names.map(|name| (name.to_owned(), held.get(name).copied().flatten().map(str::to_owned))).collect()
     }
 
     fn describe_images(&self) -> Vec<String> {
@@ -157,32 +122,16 @@ impl Draft<'_> {
             let Some(image) = instance_type.runtime.image() else {
                 continue;
             };
-            let paths: Vec<&str> = image
-                .volumes
-                .iter()
-                .map(|volume| volume.path.as_str())
-                .collect();
-            let port = instance_type
-                .sandbox
-                .port
-                .map(|port| format!(" on port {port}"));
+            let paths: Vec<&str> = image.volumes.iter().map(|volume| volume.path.as_str()).collect();
+            let port = instance_type.sandbox.port.map(|port| format!(" on port {port}"));
             let kept = (!paths.is_empty()).then(|| format!(", and keeps {}", paths.join(", ")));
             let details: String = port.into_iter().chain(kept).collect();
-            messages.push(format!(
-                "`{}` runs {}{details}",
-                instance_type.name, image.source
-            ));
+            messages.push(format!("`{}` runs {}{details}", instance_type.name, image.source));
         }
         if spec.images().any(|image| !image.volumes.is_empty()) {
-            messages.push(format!(
-                "volumes are in the service `{VOLUMES}`: {}",
-                spec.cost_notice()
-            ));
+            messages.push(format!("volumes are in the service `{VOLUMES}`: {}", spec.cost_notice()));
         }
-        let wants_network = spec
-            .instance_types
-            .iter()
-            .any(InstanceTypeSpec::wants_network);
+        let wants_network = spec.instance_types.iter().any(InstanceTypeSpec::wants_network);
         if wants_network && !self.state.has_capability(Capability::Network) {
             messages.push(format!(
                 "instances use the machine's network, so they must listen on the port in PORT, and cannot reach each other by name; for their own network, a node needs {}",
@@ -198,20 +147,12 @@ struct ImageSettings(Variables);
 
 impl ImageSettings {
     fn of(state: &State, application: &Application, settings: &Variables) -> Self {
-        let shared = state
-            .home_workspace(application)
-            .into_iter()
-            .flat_map(|workspace| &workspace.variables);
+        let shared = state.home_workspace(application).into_iter().flat_map(|workspace| &workspace.variables);
         let shared = shared.map(|(name, text)| (name.to_string(), Value::Plain(text.clone())));
         Self(shared.chain(settings.clone()).collect())
     }
 
-    fn fill(
-        &self,
-        of: &InstanceTypeName,
-        template: &str,
-        open: OpenSecret<'_>,
-    ) -> Result<String, Rejection> {
+    fn fill(&self, of: &InstanceTypeName, template: &str, open: OpenSecret<'_>) -> Result<String, Rejection> {
         // Viewers see the image. Other names may be secrets only because `.env` was imported as a whole.
         if let Some(name) = names(template).iter().find(|name| is_secret_name(name)) {
             return Err(invalid(format!(
@@ -260,11 +201,7 @@ impl State {
         templates.retain(|_, template| names(template).iter().any(is_changed));
         for (of, template) in templates {
             let image = values.fill(&of, &template, open)?;
-            if current
-                .instance_type(&of)
-                .and_then(InstanceTypeSpec::image_reference)
-                != Some(&image)
-            {
+            if current.instance_type(&of).and_then(InstanceTypeSpec::image_reference) != Some(&image) {
                 wanted.set_image(&of, &image)?;
             }
         }
@@ -272,12 +209,6 @@ impl State {
             return Ok(None);
         }
         change.check_release(self, current, &settings)?;
-        self.define(
-            &change.workspace,
-            &application.name,
-            wanted,
-            Operation::Edit,
-        )
-        .map(Some)
+        self.define(&change.workspace, &application.name, wanted, Operation::Edit).map(Some)
     }
 }

@@ -40,22 +40,14 @@ fn refusal(reason: impl std::fmt::Display) -> Rejection {
 impl Draft<'_> {
     /// Refuses a release whose volumes would miss the kept directories that they are named after.
     fn check_inheritance(&self) -> Result<(), Rejection> {
-        if self
-            .spec
-            .inherited_paths(self.before.kept_paths())
-            .is_empty()
-        {
+        if self.spec.inherited_paths(self.before.kept_paths()).is_empty() {
             return Ok(());
         }
         if !self.request.options.promote {
-            return Err(invalid(
-                "kept files become volumes only in a safe update: leave out --no-promote"
-                    .to_owned(),
-            ));
+            return Err(invalid("kept files become volumes only in a safe update: leave out --no-promote".to_owned()));
         }
         let (reports, node) = (self.surroundings.reports, self.application.data_node);
-        self.state
-            .check_hearts_keep(reports, Feature::InheritedVolumes, node)
+        self.state.check_hearts_keep(reports, Feature::InheritedVolumes, node)
     }
 
     /// Keeps the paths of `pm keep`, and the `suggested` ones unless the application is better off without them.
@@ -64,19 +56,15 @@ impl Draft<'_> {
         let current = self.before.kept_paths().to_vec();
         // A kept path stays kept, or its data would vanish. A published application brings its files along.
         let is_published = self.request.options.source.settings_of().is_some();
-        let (known, mut new): (Vec<_>, Vec<_>) = suggested
-            .iter()
-            .cloned()
-            .partition(|path| is_published || path.is_in(&current));
+        let (known, mut new): (Vec<_>, Vec<_>) =
+            suggested.iter().cloned().partition(|path| is_published || path.is_in(&current));
         let (is_first, mut obstacle) = (self.application.current.is_none(), self.obstacle());
         if is_first && self.has_suggested_database() && obstacle == Some(Obstacle::Database) {
             // No user chose this database, so it is no sign that uploads are stored elsewhere. It only replaces SQLite.
             new.retain(|path| !path.is_database());
             obstacle = None;
         }
-        self.spec
-            .add_kept_paths(&[self.wanted.keep.clone(), known].concat())
-            .map_err(refusal)?;
+        self.spec.add_kept_paths(&[self.wanted.keep.clone(), known].concat()).map_err(refusal)?;
         if self.spec.keep.iter().any(|path| !path.is_in(&current)) {
             state.check_hearts_keep_paths(reports, &self.spec.keep, None)?;
         }
@@ -108,66 +96,43 @@ impl Draft<'_> {
     /// True if the project's files name a database, or another workspace has both it and the paths.
     fn has_suggested_database(&self) -> bool {
         // A plan suggests no database that a failed deployment has added.
-        let is_planned = self
-            .spec
-            .instance_types
-            .iter()
-            .any(|spec| spec.env.contains_key(PLAN));
-        is_planned
-            || !self.request.options.suggested_services.is_empty()
-            || self.request.content.package.is_some()
+        let is_planned = self.spec.instance_types.iter().any(|spec| spec.env.contains_key(PLAN));
+        is_planned || !self.request.options.suggested_services.is_empty() || self.request.content.package.is_some()
     }
 
     fn obstacle(&self) -> Option<Obstacle> {
         let is_database = |own: &ServiceSpec| {
             let kind = self.state.kind_of(self.application.id, own);
             let plugin = kind.as_ref().unwrap_or(&own.plugin).as_str();
-            [POSTGRES, MYSQL]
-                .contains(&service::server(plugin).map_or(plugin, |server| server.shared))
+            [POSTGRES, MYSQL].contains(&service::server(plugin).map_or(plugin, |server| server.shared))
         };
         if !self.state.supports(Feature::KeptPaths) {
             Some(Obstacle::NotUpgraded)
-        } else if self.spec.services.iter().any(is_database)
-            || self.wanted.variables.contains_key("DATABASE_URL")
-        {
+        } else if self.spec.services.iter().any(is_database) || self.wanted.variables.contains_key("DATABASE_URL") {
             Some(Obstacle::Database)
         } else {
-            (self.state.nodes_of_writers(&self.application).len() > 1)
-                .then_some(Obstacle::SeveralMachines)
+            (self.state.nodes_of_writers(&self.application).len() > 1).then_some(Obstacle::SeveralMachines)
         }
     }
 
     fn describe_decision(&self, new: &[KeptPath], obstacle: Option<Obstacle>) -> String {
         let (paths, cost) = (keep::describe(new), self.spec.cost_notice());
         if let Some(obstacle) = obstacle {
-            return format!(
-                "not keeping {paths}, because {}; `pm keep` overrides this",
-                obstacle.describe()
-            );
+            return format!("not keeping {paths}, because {}; `pm keep` overrides this", obstacle.describe());
         }
-        format!(
-            "keeping {paths} from now on, so later releases do not replace the files there: {cost}"
-        )
+        format!("keeping {paths} from now on, so later releases do not replace the files there: {cost}")
     }
 }
 
 impl State {
-    fn live_hearts<'a>(
-        &'a self,
-        reports: &'a NodeReports,
-    ) -> impl Iterator<Item = (NodeId, ProtocolVersion)> + 'a {
-        let hearts = reports
-            .hearts
-            .iter()
-            .map(|(node, heart)| (*node, heart.report.protocol));
+    fn live_hearts<'a>(&'a self, reports: &'a NodeReports) -> impl Iterator<Item = (NodeId, ProtocolVersion)> + 'a {
+        let hearts = reports.hearts.iter().map(|(node, heart)| (*node, heart.report.protocol));
         hearts.filter(|(node, _)| !self.is_silent(*node))
     }
 
     /// The newest protocol version that every pacemaker and every live heart has.
     pub fn common_protocol(&self, reports: &NodeReports) -> ProtocolVersion {
-        self.live_hearts(reports)
-            .map(|(_, protocol)| protocol)
-            .fold(self.protocol, Ord::min)
+        self.live_hearts(reports).map(|(_, protocol)| protocol).fold(self.protocol, Ord::min)
     }
 
     /// Refuses to keep paths while a live heart lacks a feature. With `only`, no other node counts.
@@ -180,16 +145,10 @@ impl State {
         feature: Feature,
         only: Option<NodeId>,
     ) -> Result<(), Rejection> {
-        let mut hearts = self
-            .live_hearts(reports)
-            .filter(|(node, _)| only.is_none_or(|only| only == *node));
-        hearts
-            .find(|(_, protocol)| !protocol.supports(feature))
-            .map_or(Ok(()), |(node, _)| {
-                Err(refusal(format!(
-                    "node {node} runs an older `pm`, which ignores `keep`: upgrade it first"
-                )))
-            })
+        let mut hearts = self.live_hearts(reports).filter(|(node, _)| only.is_none_or(|only| only == *node));
+        hearts.find(|(_, protocol)| !protocol.supports(feature)).map_or(Ok(()), |(node, _)| {
+            Err(refusal(format!("node {node} runs an older `pm`, which ignores `keep`: upgrade it first")))
+        })
     }
 
     /// Refuses to keep these paths while a live heart lacks the feature that they need.
@@ -210,27 +169,15 @@ impl State {
     ///
     /// # Errors
     /// Names the node.
-    pub fn check_space_to_keep(
-        &self,
-        reports: &NodeReports,
-        id: ApplicationId,
-    ) -> Result<(), Rejection> {
+    pub fn check_space_to_keep(&self, reports: &NodeReports, id: ApplicationId) -> Result<(), Rejection> {
         let Some(current) = self.current_version_of(id) else {
             return Ok(());
         };
         for (node, heart) in &reports.hearts {
-            let writers = heart
-                .report
-                .instances
-                .iter()
-                .filter(|instance| current.instances.contains(&instance.id));
-            let unkept = writers
-                .flat_map(|instance| &instance.usage)
-                .flat_map(|usage| &usage.unkept);
+            let writers = heart.report.instances.iter().filter(|instance| current.instances.contains(&instance.id));
+            let unkept = writers.flat_map(|instance| &instance.usage).flat_map(|usage| &usage.unkept);
             let needed = unkept.map(|files| files.bytes).fold(0, u64::saturating_add);
-            if needed > 0
-                && heart.report.load.disk_available < needed.saturating_add(DISK_RESERVE_BYTES)
-            {
+            if needed > 0 && heart.report.load.disk_available < needed.saturating_add(DISK_RESERVE_BYTES) {
                 return Err(refusal(format!(
                     "a copy of the {} that its instances have written does not fit on node {node}: free some disk space there",
                     ByteSize(needed)

@@ -65,12 +65,7 @@ impl Draft<'_> {
         }
         if self.imported.len() > SETTINGS_MAX {
             // Only the names that files no longer have can add up.
-            let keys: Vec<String> = options
-                .imports
-                .iter()
-                .map(NewSetting::key)
-                .take(SETTINGS_MAX)
-                .collect();
+            let keys: Vec<String> = options.imports.iter().map(NewSetting::key).take(SETTINGS_MAX).collect();
             self.imported.retain(|key, _| keys.contains(key));
         }
         if !ignored.is_empty() {
@@ -86,10 +81,7 @@ impl Draft<'_> {
     fn has_text_of(&self, import: &NewSetting, current: &Value) -> bool {
         match current {
             Value::Secret(sealed) => *sealed == import.sealed,
-            Value::Plain(text) => {
-                (self.surroundings.open)(import.name.as_str(), &import.sealed).as_ref()
-                    == Some(text)
-            }
+            Value::Plain(text) => (self.surroundings.open)(import.name.as_str(), &import.sealed).as_ref() == Some(text),
         }
     }
 
@@ -110,10 +102,7 @@ impl Draft<'_> {
     fn was_written_into_image(&self, import: &NewSetting) -> bool {
         let is_named_in = |manifest: &str| {
             let templates = image_templates(manifest);
-            templates
-                .values()
-                .flat_map(|template| names(template))
-                .any(|name| name == import.key())
+            templates.values().flat_map(|template| names(template)).any(|name| name == import.key())
         };
         let current = self.application.current_version();
         import.plain.is_some()
@@ -127,12 +116,8 @@ impl Draft<'_> {
         application.current_version().is_some_and(|current| {
             let workspace = state.home_workspace(application);
             workspace.is_some_and(|workspace| workspace.variables.contains_key(&import.name))
-                || state
-                    .secrets_from_workspace(application, &current.spec)
-                    .contains_key(&import.name)
-                || state
-                    .service_variables(application, Some(current))
-                    .contains_key(import.name.as_str())
+                || state.secrets_from_workspace(application, &current.spec).contains_key(&import.name)
+                || state.service_variables(application, Some(current)).contains_key(import.name.as_str())
         })
     }
 

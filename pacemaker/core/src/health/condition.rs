@@ -43,49 +43,32 @@ impl LogCommand for RecordTrouble {
 impl State {
     /// The state of an application. What visitors notice comes before what its developers are doing.
     pub fn condition(&self, application: &Application) -> ConditionView {
-        let is_switching = application.handover
-            || application.is_held
-            || application.is_resuming
-            || application.is_updating();
+        let is_switching =
+            application.handover || application.is_held || application.is_resuming || application.is_updating();
         let Some(version) = application.current_version() else {
             return self.condition_without_release(application);
         };
         let types = version.types();
-        let mut wanted =
-            types.filter(|one| version.quantity(&one.name) > 0 && !application.has_stopped(one));
-        let running = || {
-            self.instances_of(version)
-                .filter(|one| one.assigned && one.seen.state == InstanceState::Running)
-        };
+        let mut wanted = types.filter(|one| version.quantity(&one.name) > 0 && !application.has_stopped(one));
+        let running =
+            || self.instances_of(version).filter(|one| one.assigned && one.seen.state == InstanceState::Running);
         let unhealthy = running().find_map(|one| {
             one.seen.unready.as_ref().filter(|_| {
-                running().all(|other| {
-                    other.instance_type != one.instance_type || other.seen.unready.is_some()
-                })
+                running().all(|other| other.instance_type != one.instance_type || other.seen.unready.is_some())
             })
         });
         let public = || {
-            running().filter(|one| {
-                version
-                    .instance_type(&one.instance_type)
-                    .is_some_and(InstanceTypeSpec::is_public)
-            })
+            running().filter(|one| version.instance_type(&one.instance_type).is_some_and(InstanceTypeSpec::is_public))
         };
         if wanted.clone().next().is_none() {
-            view(
-                Condition::Stopped,
-                application.stopped.map_or("it is scaled to 0", |_| ""),
-            )
+            view(Condition::Stopped, application.stopped.map_or("it is scaled to 0", |_| ""))
         } else if application.rules.maintenance.is_some() {
             view(Condition::InMaintenance, "")
         } else if let Some(down) = wanted.find(|spec| self.is_down(version, spec)) {
             if is_switching {
                 view(Condition::Deploying, "requests wait")
             } else {
-                view(
-                    Condition::Down,
-                    &format!("no instance of `{}` is running", down.name),
-                )
+                view(Condition::Down, &format!("no instance of `{}` is running", down.name))
             }
         } else if let Some(reason) = self.database_trouble(application, version) {
             view(Condition::FailingRequests, &reason)
@@ -94,19 +77,13 @@ impl State {
         } else if let Some(reason) = unhealthy {
             view(Condition::FailingRequests, reason)
         } else if let Some(slow) = running().find(|one| one.is_overloaded()) {
-            view(
-                Condition::Slow,
-                &format!("`{}` cannot keep up with its load", slow.instance_type),
-            )
+            view(Condition::Slow, &format!("`{}` cannot keep up with its load", slow.instance_type))
         } else if application.busy_with().is_some() {
             view(Condition::Deploying, "")
         } else if public().next().is_some() && public().all(|one| self.is_asleep(one)) {
             view(Condition::Asleep, "")
         } else {
-            view(
-                Condition::Running,
-                application.stopped.map_or("", Stopped::describe),
-            )
+            view(Condition::Running, application.stopped.map_or("", Stopped::describe))
         }
     }
 
@@ -120,10 +97,7 @@ impl State {
     }
 
     fn condition_without_release(&self, application: &Application) -> ConditionView {
-        match (
-            self.running_job(application).map(|record| record.job.kind),
-            application.versions.is_empty(),
-        ) {
+        match (self.running_job(application).map(|record| record.job.kind), application.versions.is_empty()) {
             (Some(JobKind::Delete), _) => view(Condition::Stopped, "it is being deleted"),
             (Some(_), _) => view(Condition::Deploying, ""),
             (None, true) => view(Condition::Stopped, "it was never deployed"),
@@ -133,17 +107,12 @@ impl State {
 
     /// True if no instance of a type runs.
     pub(crate) fn is_down(&self, version: &Version, spec: &InstanceTypeSpec) -> bool {
-        !self.instances_of(version).any(|one| {
-            one.assigned
-                && one.instance_type == spec.name
-                && one.seen.state == InstanceState::Running
-        })
+        !self
+            .instances_of(version)
+            .any(|one| one.assigned && one.instance_type == spec.name && one.seen.state == InstanceState::Running)
     }
 }
 
 fn view(state: Condition, reason: &str) -> ConditionView {
-    ConditionView {
-        state,
-        reason: reason.to_owned(),
-    }
+    ConditionView { state, reason: reason.to_owned() }
 }

@@ -30,19 +30,11 @@ pub fn restart_delay(restarts: u32) -> Span {
 
 impl State {
     /// The instances that seem to hang, by application, each with its silence. A request must still confirm that.
-    pub fn hang_suspects(
-        &self,
-        reports: &NodeReports,
-    ) -> BTreeMap<ApplicationId, Vec<(PageSource, Span)>> {
+    pub fn hang_suspects(&self, reports: &NodeReports) -> BTreeMap<ApplicationId, Vec<(PageSource, Span)>> {
         let mut merged: BTreeMap<InstanceId, (Span, u64)> = BTreeMap::new();
         for trouble in troubles(reports) {
-            let (silence, count) = merged
-                .entry(trouble.instance)
-                .or_insert((trouble.silent_for, 0));
-            (*silence, *count) = (
-                trouble.silent_for.min(*silence),
-                count.saturating_add(trouble.unanswered),
-            );
+            let (silence, count) = merged.entry(trouble.instance).or_insert((trouble.silent_for, 0));
+            (*silence, *count) = (trouble.silent_for.min(*silence), count.saturating_add(trouble.unanswered));
         }
         let mut suspects: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (id, (silence, count)) in merged {
@@ -67,13 +59,9 @@ impl State {
         let waiting = self.applications.values().filter(|one| {
             one.handover
                 && one.exclusive_owner != one.current
-                && self
-                    .running_job(one)
-                    .is_some_and(|record| record.job.kind == JobKind::Rollback)
+                && self.running_job(one).is_some_and(|record| record.job.kind == JobKind::Rollback)
         });
-        let instances = waiting
-            .filter_map(Application::current_version)
-            .flat_map(|version| self.instances_of(version));
+        let instances = waiting.filter_map(Application::current_version).flat_map(|version| self.instances_of(version));
         instances
             .filter(|one| one.exposure != Exposure::In && !one.quiet && self.is_exclusive(one))
             .filter_map(|one| self.page_source(one))

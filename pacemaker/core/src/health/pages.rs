@@ -81,29 +81,20 @@ impl LogCommand for RecordPages {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let found = change.state.jobs.get(&self.job).and_then(|record| {
             let application = change.state.applications.get(&record.job.application)?;
-            (application.page_check.as_ref() == Some(&self.stage))
-                .then_some((application.id, record.step()?))
+            (application.page_check.as_ref() == Some(&self.stage)).then_some((application.id, record.step()?))
         });
-        let (id, step) = found
-            .ok_or_else(|| stale(format!("job {} does not wait for these pages", self.job)))?;
+        let (id, step) = found.ok_or_else(|| stale(format!("job {} does not wait for these pages", self.job)))?;
         if let Some((instance, response)) = &self.broken {
             let message = format!(
                 "`GET /` works in the current release, but instance {instance} of the new one gives {}. If that is intended, set `application.compare_releases: false` in the manifest, or run `pm set {} compare_releases=false`",
                 response.description,
                 change.state.typed(id)
             );
-            let failure = Failure {
-                output_tail: response.output_tail.clone(),
-                ..Failure::new(FailureCode::Unhealthy, message)
-            };
+            let failure =
+                Failure { output_tail: response.output_tail.clone(), ..Failure::new(FailureCode::Unhealthy, message) };
             change.end_and_undo(
                 self.job,
-                Some(crate::jobs::job_failure(
-                    step,
-                    &failure,
-                    &failure.message,
-                    Some(*instance),
-                )),
+                Some(crate::jobs::job_failure(step, &failure, &failure.message, Some(*instance))),
             );
         } else if let Some(application) = change.application(id) {
             application.page_check = Some(if self.working.is_empty() {
@@ -119,45 +110,29 @@ impl LogCommand for RecordPages {
 impl State {
     /// The jobs whose instances run, and that wait for their pages.
     pub fn due_pages(&self) -> Vec<DuePages> {
-        self.applications
-            .values()
-            .filter_map(|application| self.pages_of(application))
-            .collect()
+        self.applications.values().filter_map(|application| self.pages_of(application)).collect()
     }
 
     fn pages_of(&self, application: &Application) -> Option<DuePages> {
         let stage = application.page_check.clone()?;
         let record = self.running_job(application)?;
-        let (current, next) = (
-            application.current_version()?,
-            application.versions.get(&record.job.version_number)?,
-        );
+        let (current, next) = (application.current_version()?, application.versions.get(&record.job.version_number)?);
         let waiting = match (&stage, record.step()?) {
             // In a safe update, the current release stops in the earlier of these steps.
             (PageCheck::BeforeSwitch, StepName::BackUp | StepName::Healthy) => None,
             (PageCheck::AfterHandover(types), StepName::Promote) => Some(types),
             _ => return None,
         };
-        let types = next
-            .types()
-            .filter(|one| has_pages(one) && !next.untouched.contains(&one.name));
+        let types = next.types().filter(|one| has_pages(one) && !next.untouched.contains(&one.name));
         let pairs = types.filter_map(|spec| {
             let new = self.source_in(next, &spec.name);
             Some(match waiting {
                 Some(types) => types.contains(&spec.name).then_some(PagePair {
                     old: None,
                     new,
-                    warm_up: if application.update.is_some() {
-                        spec.start_timeout
-                    } else {
-                        HANDOVER_PATIENCE
-                    },
+                    warm_up: if application.update.is_some() { spec.start_timeout } else { HANDOVER_PATIENCE },
                 })?,
-                None => PagePair {
-                    old: Some(self.source_in(current, &spec.name)?),
-                    new,
-                    warm_up: spec.start_timeout,
-                },
+                None => PagePair { old: Some(self.source_in(current, &spec.name)?), new, warm_up: spec.start_timeout },
             })
         });
         has_reached(self, application, next.number, Level::Healthy).then(|| DuePages {
@@ -171,8 +146,7 @@ impl State {
 impl Application {
     /// True while the exclusive types of a new release have not shown that their pages work.
     pub(crate) fn awaits_pages(&self) -> bool {
-        matches!(self.page_check, Some(PageCheck::AfterHandover(_)))
-            && self.exclusive_owner != self.current
+        matches!(self.page_check, Some(PageCheck::AfterHandover(_))) && self.exclusive_owner != self.current
     }
 }
 
@@ -181,25 +155,19 @@ impl Transition<'_> {
     /// new addresses of services, which must not wait.
     pub(crate) fn begin_page_check(&mut self, target: VersionTarget) {
         let state = &*self.state;
-        let is_compared = state
-            .applications
-            .get(&target.application)
-            .and_then(|application| {
-                let (job, version) = (
-                    &state.running_job(application)?.job,
-                    application.versions.get(&target.version)?,
-                );
-                let switches = job.kind != JobKind::Rollback
-                    && (job.by.is_some() || application.update.is_some())
-                    && job.steps.iter().any(|step| step.name == StepName::Promote);
-                Some(
-                    switches
-                        && version.is_untried
-                        && !version.is_restart()
-                        && !version.spec.skips_comparison
-                        && application.current_types().any(has_pages),
-                )
-            });
+        let is_compared = state.applications.get(&target.application).and_then(|application| {
+            let (job, version) = (&state.running_job(application)?.job, application.versions.get(&target.version)?);
+            let switches = job.kind != JobKind::Rollback
+                && (job.by.is_some() || application.update.is_some())
+                && job.steps.iter().any(|step| step.name == StepName::Promote);
+            Some(
+                switches
+                    && version.is_untried
+                    && !version.is_restart()
+                    && !version.spec.skips_comparison
+                    && application.current_types().any(has_pages),
+            )
+        });
         if is_compared == Some(true)
             && state.supports(Feature::ReleaseComparison)
             && let Some(application) = self.application(target.application)

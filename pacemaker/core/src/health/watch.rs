@@ -56,10 +56,7 @@ impl State {
     pub fn watch_of(&self, id: ApplicationId) -> Option<ReleaseWatch> {
         let application = self.applications.get(&id)?;
         let watch = application.watch?;
-        let (current, baseline) = (
-            application.current_version()?,
-            application.versions.get(&watch.baseline)?,
-        );
+        let (current, baseline) = (application.current_version()?, application.versions.get(&watch.baseline)?);
         (application.busy_with().is_none()
             && application.warm?.version == watch.baseline
             && !self.would_reopen(current, baseline))
@@ -68,32 +65,18 @@ impl State {
 
     /// An instance of the watched baseline that still runs a type.
     fn baseline_source(&self, id: ApplicationId, name: &InstanceTypeName) -> Option<PageSource> {
-        self.source_in(
-            self.applications
-                .get(&id)?
-                .versions
-                .get(&self.watch_of(id)?.baseline)?,
-            name,
-        )
+        self.source_in(self.applications.get(&id)?.versions.get(&self.watch_of(id)?.baseline)?, name)
     }
 
     /// The requests that show whether the baseline would do better: those that have just failed in the current release,
     /// or else its front pages. Empty if the baseline does not run.
-    pub fn counter_checks(
-        &self,
-        id: ApplicationId,
-        reports: &NodeReports,
-    ) -> Vec<(PageSource, String)> {
+    pub fn counter_checks(&self, id: ApplicationId, reports: &NodeReports) -> Vec<(PageSource, String)> {
         let Some(current) = self.current_version_of(id) else {
             return Vec::new();
         };
         let failing = troubles(reports).filter(|one| current.instances.contains(&one.instance));
-        let failing = failing.filter_map(|one| {
-            Some((
-                &self.instances.get(&one.instance)?.instance_type,
-                &one.failed_paths,
-            ))
-        });
+        let failing =
+            failing.filter_map(|one| Some((&self.instances.get(&one.instance)?.instance_type, &one.failed_paths)));
         let mut pages: Vec<_> = failing
             .flat_map(|(of, paths)| paths.iter().map(move |path| (of, path.as_str())))
             .take(CHECKS_MAX)
@@ -101,9 +84,6 @@ impl State {
         if pages.is_empty() {
             pages.extend(current.quantities.keys().map(|of| (of, "/")));
         }
-        pages
-            .into_iter()
-            .filter_map(|(of, path)| Some((self.baseline_source(id, of)?, path.to_owned())))
-            .collect()
+        pages.into_iter().filter_map(|(of, path)| Some((self.baseline_source(id, of)?, path.to_owned()))).collect()
     }
 }

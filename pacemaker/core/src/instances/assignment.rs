@@ -43,11 +43,7 @@ impl State {
                 .filter(|instance| instance.assigned)
                 .filter_map(|instance| self.assigned_instance(instance))
                 .collect(),
-            builds: record
-                .builds
-                .iter()
-                .filter_map(|job| self.assigned_build(*job))
-                .collect(),
+            builds: record.builds.iter().filter_map(|job| self.assigned_build(*job)).collect(),
             deleted_applications: record.deleted_applications.clone(),
             deleted_directories: record.deleted_directories.clone(),
             log_drains: self.assigned_log_drains(node),
@@ -58,8 +54,7 @@ impl State {
 
     /// The cluster's ID. Empty until it is initialized.
     pub fn cluster_id(&self) -> String {
-        self.cluster()
-            .map_or_else(String::new, |(id, _)| id.to_owned())
+        self.cluster().map_or_else(String::new, |(id, _)| id.to_owned())
     }
 
     fn assigned_instance(&self, instance: &Instance) -> Option<AssignedInstance> {
@@ -70,9 +65,7 @@ impl State {
             Some(origin) if application.serves.is_some() => application.versions.get(origin),
             _ => None,
         };
-        let spec = programs
-            .unwrap_or(version)
-            .instance_type(&instance.instance_type)?;
+        let spec = programs.unwrap_or(version).instance_type(&instance.instance_type)?;
         let placed = PlacedInstance {
             id: instance.id,
             goal: instance.goal,
@@ -90,12 +83,7 @@ impl State {
         application: &Application,
         version: &Version,
         spec: &InstanceTypeSpec,
-        PlacedInstance {
-            id,
-            goal,
-            node,
-            confinement,
-        }: PlacedInstance,
+        PlacedInstance { id, goal, node, confinement }: PlacedInstance,
     ) -> Option<AssignedInstance> {
         let (mut env, secrets) = version.environment_of(spec);
         self.add_server_variables(application, node, &mut env);
@@ -103,11 +91,7 @@ impl State {
             env.insert(MAJOR_VARIABLE.to_owned(), tool.wanted.clone());
         }
         let mut services = version.service_credentials();
-        let origin = version
-            .adopted
-            .get(&id)
-            .and_then(|number| application.versions.get(number))
-            .unwrap_or(version);
+        let origin = version.adopted.get(&id).and_then(|number| application.versions.get(number)).unwrap_or(version);
         env.extend(origin.commit_variable());
         Some(AssignedInstance {
             id,
@@ -118,24 +102,11 @@ impl State {
             runtime: spec.runtime.clone(),
             startup: spec.startup.clone(),
             directory: spec.directory.clone(),
-            static_files: spec
-                .static_files
-                .iter()
-                .flat_map(|files| files.directories.clone())
-                .collect(),
+            static_files: spec.static_files.iter().flat_map(|files| files.directories.clone()).collect(),
             sleep: spec.sleep,
             env,
             secrets,
-            network: self.network_of(
-                node,
-                TypeRef {
-                    application,
-                    version,
-                    spec,
-                },
-                confinement,
-                &mut services,
-            ),
+            network: self.network_of(node, TypeRef { application, version, spec }, confinement, &mut services),
             filters_calls: confinement.system_calls,
             services,
             // A managed server has a port, although no router uses it.
@@ -153,9 +124,7 @@ impl State {
             stop: spec.stop.clone(),
             start_timeout: spec.start_timeout,
             standalone_wait: spec.standalone_wait,
-            cron_key: has_crons(application, version)
-                .then(|| application.cron_key.clone())
-                .flatten(),
+            cron_key: has_crons(application, version).then(|| application.cron_key.clone()).flatten(),
             hostname: match spec.standalone {
                 true => None,
                 false => self.internal_host(application, version, spec),
@@ -164,19 +133,10 @@ impl State {
     }
 
     /// Tells a managed server its role, whether the cluster is isolated, and whether its clients connect directly.
-    fn add_server_variables(
-        &self,
-        application: &Application,
-        node: NodeId,
-        env: &mut BTreeMap<String, String>,
-    ) {
+    fn add_server_variables(&self, application: &Application, node: NodeId, env: &mut BTreeMap<String, String>) {
         let replication = application.replication.as_ref();
         if replication.is_some_and(|replication| replication.members().next().is_some()) {
-            let role = if application.data_node == Some(node) {
-                "primary"
-            } else {
-                STANDBY_SLOT
-            };
+            let role = if application.data_node == Some(node) { "primary" } else { STANDBY_SLOT };
             env.insert(SLOT_VARIABLE.to_owned(), role.to_owned());
         }
         if application.serves.is_some() && self.is_isolated() {
@@ -201,10 +161,7 @@ impl State {
         let mut secrets = version.add_variables(&mut env, None);
         env.extend(version.commit_variable());
         let images: Vec<ImageSpec> = version.spec.images().cloned().collect();
-        for (host, registry) in self
-            .registries_of(application.workspace)
-            .filter(|_| !images.is_empty())
-        {
+        for (host, registry) in self.registries_of(application.workspace).filter(|_| !images.is_empty()) {
             let name = RegistryAccess::variable(host);
             env.insert(name.clone(), registry.access.0.clone());
             secrets.insert(name);
@@ -214,11 +171,7 @@ impl State {
         // The network of a type that asks for one is for its program, and not for its build.
         let network = if confinement.network {
             let spec = version.spec.instance_types.first()?;
-            let command = TypeRef {
-                application,
-                version,
-                spec,
-            };
+            let command = TypeRef { application, version, spec };
             Some(self.network_of_command(record.builder?, command, confinement, &mut services)?)
         } else {
             None
@@ -240,10 +193,7 @@ impl State {
             network,
             filters_calls: confinement.system_calls,
             // The cache of another node is older than the last build, and may have older packages.
-            is_clean: prepare.is_clean
-                || application
-                    .last_builder
-                    .is_some_and(|last| Some(last) != record.builder),
+            is_clean: prepare.is_clean || application.last_builder.is_some_and(|last| Some(last) != record.builder),
             is_release: false,
             directories: Vec::new(),
             shared_directories: Vec::new(),
@@ -267,11 +217,7 @@ impl State {
             let secrets = version.add_variables(&mut env, None);
             (env, secrets)
         };
-        let of = TypeRef {
-            application,
-            version,
-            spec,
-        };
+        let of = TypeRef { application, version, spec };
         Some(AssignedBuild {
             scripts: vec![release.script.clone()],
             is_release: true,
@@ -337,11 +283,7 @@ impl State {
 
     /// The URLs of each type with a port. [`Addresses::complete_urls`](crate::applications::Addresses::complete_urls) adds the
     /// rest.
-    fn public_urls(
-        &self,
-        application: &Application,
-        version: &Version,
-    ) -> BTreeMap<InstanceTypeName, String> {
+    fn public_urls(&self, application: &Application, version: &Version) -> BTreeMap<InstanceTypeName, String> {
         let types = version.types();
         types
             .filter(|spec| spec.is_public())
@@ -362,18 +304,12 @@ impl Version {
     }
 
     /// The variables of a type with those of services and settings, and the names of the secret ones.
-    pub(crate) fn environment_of(
-        &self,
-        spec: &InstanceTypeSpec,
-    ) -> (BTreeMap<String, String>, BTreeSet<String>) {
+    pub(crate) fn environment_of(&self, spec: &InstanceTypeSpec) -> (BTreeMap<String, String>, BTreeSet<String>) {
         let mut env = spec.env.clone();
         if spec.runtime.image().is_some_and(|image| image.interpolates) {
             common::credentials::mark_templates(&mut env);
         }
-        let name = spec
-            .static_files
-            .as_ref()
-            .map_or(&spec.name, |files| &files.of);
+        let name = spec.static_files.as_ref().map_or(&spec.name, |files| &files.of);
         let secrets = self.add_variables(&mut env, Some(name));
         if let Some(image) = spec.runtime.image() {
             let own = self.settings.types.get(name).into_iter().flatten();
@@ -385,12 +321,7 @@ impl Version {
 
     /// The type in whose runtime the release commands run.
     pub(crate) fn release_type(&self) -> Option<&InstanceTypeSpec> {
-        match self
-            .spec
-            .release
-            .as_ref()
-            .and_then(|release| release.instance_type.as_ref())
-        {
+        match self.spec.release.as_ref().and_then(|release| release.instance_type.as_ref()) {
             Some(name) => self.instance_type(name),
             None => self.spec.instance_types.first(),
         }
@@ -400,6 +331,5 @@ impl Version {
 /// Every instance of a version with crons can check their signatures, whichever type they call.
 fn has_crons(application: &Application, version: &Version) -> bool {
     let mut types = version.types();
-    !application.added_crons.is_empty()
-        || types.any(|instance_type| !instance_type.crons.is_empty())
+    !application.added_crons.is_empty() || types.any(|instance_type| !instance_type.crons.is_empty())
 }

@@ -51,14 +51,8 @@ struct NodeLoad {
 impl NodeLoad {
     fn of(load: Load, reserved: u64, starting: u64, instances: usize) -> Self {
         let assumed = starting.saturating_mul(ASSUMED_MEMORY_BYTES);
-        let used = load
-            .memory_total
-            .saturating_sub(load.memory_available)
-            .saturating_add(assumed)
-            .max(reserved);
-        let busy = load
-            .load_milli
-            .saturating_add(starting.saturating_mul(ASSUMED_CPU_MILLI));
+        let used = load.memory_total.saturating_sub(load.memory_available).saturating_add(assumed).max(reserved);
+        let busy = load.load_milli.saturating_add(starting.saturating_mul(ASSUMED_CPU_MILLI));
         Self {
             memory: step(used, load.memory_total),
             cpu: step(busy, u64::from(load.cpus).saturating_mul(1_000)),
@@ -225,11 +219,7 @@ impl SuitableNodes {
 
     /// A burden that has decreased must be updated immediately.
     fn lower_load(&mut self, node: NodeId, zone: Zone, node_load: NodeLoad) {
-        if self
-            .loads
-            .get(&node)
-            .is_some_and(|known| node_load < *known)
-        {
+        if self.loads.get(&node).is_some_and(|known| node_load < *known) {
             self.set(node, zone, node_load);
         }
     }

@@ -64,40 +64,24 @@ impl State {
         let goal = self.goal_of_type(application, version, spec);
         let Some(goal) = goal else {
             let gone = assigned.into_iter().map(|one| (one, DesiredInstance::Gone));
-            return DesiredType {
-                wanted: gone.collect(),
-                ..DesiredType::default()
-            };
+            return DesiredType { wanted: gone.collect(), ..DesiredType::default() };
         };
         if let Some(replication) = &application.replication {
             // `services::standby` adds and removes the servers besides the primary.
             // The stopped instance of an earlier release must not compete with them for the data.
-            let is_earlier =
-                self.supports(Feature::MinorUpdates) && application.current != Some(version.number);
+            let is_earlier = self.supports(Feature::MinorUpdates) && application.current != Some(version.number);
             let is_member = |instance: &&Instance| {
-                (!is_earlier || instance.wants_process())
-                    && replication.members().any(|node| node == instance.node)
+                (!is_earlier || instance.wants_process()) && replication.members().any(|node| node == instance.node)
             };
             let (members, primary): (Vec<_>, Vec<_>) = assigned.into_iter().partition(is_member);
-            let mut desired =
-                RankedInstances::new(self, spec, goal, primary).desired_exclusive(goal, 1);
-            desired.wanted.extend(
-                members
-                    .into_iter()
-                    .map(|one| (one, DesiredInstance::Running)),
-            );
-            desired
-                .wanted
-                .sort_unstable_by_key(|(instance, _)| instance.id);
+            let mut desired = RankedInstances::new(self, spec, goal, primary).desired_exclusive(goal, 1);
+            desired.wanted.extend(members.into_iter().map(|one| (one, DesiredInstance::Running)));
+            desired.wanted.sort_unstable_by_key(|(instance, _)| instance.id);
             return desired;
         }
         let quantity = usize::try_from(version.quantity(&spec.name)).unwrap_or(usize::MAX);
         let ranked = RankedInstances::new(self, spec, goal, assigned);
-        if spec.exclusive {
-            ranked.desired_exclusive(goal, quantity)
-        } else {
-            ranked.desired(goal, quantity)
-        }
+        if spec.exclusive { ranked.desired_exclusive(goal, quantity) } else { ranked.desired(goal, quantity) }
     }
 
     /// The goal of the instances of a type. None if they should be removed.
@@ -113,8 +97,7 @@ impl State {
             VersionGoal::Registered => Some(InstanceGoal::Registered),
             VersionGoal::Running
                 if application.is_held
-                    || application.has_stopped(spec)
-                        && !self.runs_although_stopped(application, version, spec)
+                    || application.has_stopped(spec) && !self.runs_although_stopped(application, version, spec)
                     || application.waits_for_update(version, spec)
                     || application.is_missing_data(version)
                     || application.must_stop(version) =>
@@ -123,38 +106,23 @@ impl State {
             }
             VersionGoal::Running => {
                 let waits = if spec.exclusive {
-                    application.exclusive_owner != Some(version.number)
-                        && !application.passes_on(version, spec)
+                    application.exclusive_owner != Some(version.number) && !application.passes_on(version, spec)
                 } else {
                     self.is_idle_worker(application, version, spec)
                 };
-                Some(if waits {
-                    InstanceGoal::Registered
-                } else {
-                    InstanceGoal::Running
-                })
+                Some(if waits { InstanceGoal::Registered } else { InstanceGoal::Running })
             }
         }
     }
 
     /// True for workers of a version that is kept warm for a rollback: the current version's workers do their work.
     /// They stay installed, and start when their version is current again.
-    pub(crate) fn is_idle_worker(
-        &self,
-        application: &Application,
-        version: &Version,
-        spec: &InstanceTypeSpec,
-    ) -> bool {
+    pub(crate) fn is_idle_worker(&self, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
         // Workers would take more than the release's share of the tasks. They start when it is being promoted.
         let is_canary = || {
             let job = self.running_job(application).map(|record| &record.job);
-            application
-                .rules
-                .trial
-                .is_some_and(|trial| trial.version == version.number)
-                && job.is_none_or(|job| {
-                    job.kind == JobKind::Start || job.version_number != version.number
-                })
+            application.rules.trial.is_some_and(|trial| trial.version == version.number)
+                && job.is_none_or(|job| job.kind == JobKind::Start || job.version_number != version.number)
         };
         self.supports(Feature::StandaloneSwitch)
             && spec.standalone
@@ -187,14 +155,12 @@ impl State {
 
     /// True for an instance of a type that only one version may run at a time.
     pub(crate) fn is_exclusive(&self, instance: &Instance) -> bool {
-        self.type_of(instance)
-            .is_some_and(|(_, spec)| spec.exclusive)
+        self.type_of(instance).is_some_and(|(_, spec)| spec.exclusive)
     }
 
     /// True for an instance that stops when its node has no contact with any pacemaker.
     pub(crate) fn is_leased(&self, instance: &Instance) -> bool {
-        self.type_of(instance)
-            .is_some_and(|(version, spec)| self.needs_lease(version, spec))
+        self.type_of(instance).is_some_and(|(version, spec)| self.needs_lease(version, spec))
     }
 
     pub(crate) fn type_of(&self, instance: &Instance) -> Option<(&Version, &InstanceTypeSpec)> {
@@ -217,11 +183,7 @@ impl State {
     /// the decision to stop the instance, and the time from which the present leader counts (`counted_from`), so the
     /// wait begins with the last of these. The silence itself has already lasted one TTL. This margin between the end
     /// of one instance and the start of the next allows for clocks that differ and a kernel that is slow to kill.
-    pub(crate) fn may_still_run_until(
-        &self,
-        instance: &Instance,
-        counted_from: Timestamp,
-    ) -> Option<Timestamp> {
+    pub(crate) fn may_still_run_until(&self, instance: &Instance, counted_from: Timestamp) -> Option<Timestamp> {
         if instance.quiet || instance.seen.state != InstanceState::Lost {
             return None;
         }
@@ -238,11 +200,8 @@ impl State {
         let Some(application) = self.applications.get(&instance.application) else {
             return false;
         };
-        let is_exclusive = |version: &Version| {
-            version
-                .instance_type(&instance.instance_type)
-                .is_some_and(|spec| spec.exclusive)
-        };
+        let is_exclusive =
+            |version: &Version| version.instance_type(&instance.instance_type).is_some_and(|spec| spec.exclusive);
         // The servers of a database with a standby fence each other, but those on one node share their data.
         if application.replication.is_some() {
             return !self.supports(Feature::MinorUpdates)
@@ -250,11 +209,7 @@ impl State {
                     .instances_of_application(application)
                     .all(|other| other.node != instance.node || other.assigned || other.quiet);
         }
-        if !application
-            .versions
-            .get(&instance.version)
-            .is_some_and(is_exclusive)
-        {
+        if !application.versions.get(&instance.version).is_some_and(is_exclusive) {
             return true;
         }
         application.exclusive_owner == Some(instance.version)
@@ -266,8 +221,7 @@ impl State {
                 .filter_map(|other| self.instances.get(other))
                 .filter(|other| other.instance_type == instance.instance_type)
                 .filter(|other| {
-                    other.version != instance.version
-                        || self.desired_state(other) != DesiredInstance::Running
+                    other.version != instance.version || self.desired_state(other) != DesiredInstance::Running
                 })
                 .all(|other| other.quiet)
     }
@@ -276,14 +230,8 @@ impl State {
 /// True if a heart that reports this state, and knows that no process is wanted, has none.
 pub(crate) fn has_no_process(state: InstanceState) -> bool {
     match state {
-        InstanceState::Allocated
-        | InstanceState::Registered
-        | InstanceState::Stopped
-        | InstanceState::Failed => true,
-        InstanceState::Starting
-        | InstanceState::Running
-        | InstanceState::Stopping
-        | InstanceState::Lost => false,
+        InstanceState::Allocated | InstanceState::Registered | InstanceState::Stopped | InstanceState::Failed => true,
+        InstanceState::Starting | InstanceState::Running | InstanceState::Stopping | InstanceState::Lost => false,
     }
 }
 
@@ -292,8 +240,7 @@ pub(crate) fn has_no_process(state: InstanceState) -> bool {
 /// Its heart resets the restarts when it has run well for a while.
 pub(crate) fn keeps_failing(instance: &Instance) -> bool {
     let is_unreachable = instance.seen.unreachable.as_ref();
-    instance.seen.restarts >= RESTARTS_ON_ONE_NODE
-        || is_unreachable.is_some_and(|unreachable| unreachable.is_replaced)
+    instance.seen.restarts >= RESTARTS_ON_ONE_NODE || is_unreachable.is_some_and(|unreachable| unreachable.is_replaced)
 }
 
 /// True if an instance has reached the goal of its type.

@@ -13,11 +13,7 @@ use crate::state::State;
 
 impl State {
     /// Answers `pm why` for an instance.
-    pub fn explain_instance(
-        &self,
-        instance: InstanceId,
-        reports: &NodeReports,
-    ) -> Option<Explanation> {
+    pub fn explain_instance(&self, instance: InstanceId, reports: &NodeReports) -> Option<Explanation> {
         let instance = self.instances.get(&instance)?;
         let application = self.applications.get(&instance.application)?;
         Some(Explanation {
@@ -31,11 +27,7 @@ impl State {
     }
 
     /// The instance's state, the reason, and what to do.
-    pub(crate) fn describe_instance(
-        &self,
-        instance: &Instance,
-        reports: &NodeReports,
-    ) -> Vec<String> {
+    pub(crate) fn describe_instance(&self, instance: &Instance, reports: &NodeReports) -> Vec<String> {
         let mut lines = vec![self.instance_sentence(instance)];
         lines.extend(self.instance_lines(instance, reports));
         lines
@@ -88,9 +80,7 @@ impl State {
             }
             Exposure::Withdrawn => {
                 lines.extend(self.unreachable_line(instance));
-                lines.push(
-                    "it has left the routing table, and its last requests are finishing".to_owned(),
-                );
+                lines.push("it has left the routing table, and its last requests are finishing".to_owned());
                 lines.extend(self.waits_for_routers(instance.left, reports));
                 let since = instance.draining_since.unwrap_or(instance.left_at);
                 lines.extend(self.waits_for_drain(&[instance.id], since, reports));
@@ -101,9 +91,7 @@ impl State {
             && instance.goal == InstanceGoal::Registered
             && !self.may_start(instance)
         {
-            lines.push(
-                "its type is exclusive: it starts when the other release's has stopped".to_owned(),
-            );
+            lines.push("its type is exclusive: it starts when the other release's has stopped".to_owned());
         }
         lines
     }
@@ -112,9 +100,8 @@ impl State {
     fn unready_line(&self, instance: &Instance) -> Option<String> {
         let reason = instance.seen.unready.as_ref()?;
         let mut routes = self.table.get(&instance.application)?.values();
-        let gets_requests = routes.any(|route| {
-            route.any(&|route| route.backends.iter().any(|one| one.instance == instance.id))
-        });
+        let gets_requests =
+            routes.any(|route| route.any(&|route| route.backends.iter().any(|one| one.instance == instance.id)));
         let consequence = match gets_requests {
             true => "requests still go to it, because no other instance of its type is healthy",
             false => "requests go to other instances until its health check succeeds again",
@@ -124,9 +111,7 @@ impl State {
 
     fn overloaded_line(&self, instance: &Instance) -> Option<String> {
         let advice = || self.overload_advice(instance);
-        instance
-            .is_overloaded()
-            .then(|| format!("it is {}", advice()))
+        instance.is_overloaded().then(|| format!("it is {}", advice()))
     }
 
     /// The diagnosis of an overloaded instance, with the command that helps.
@@ -139,10 +124,7 @@ impl State {
             "it with more threads or workers, because its type is exclusive".to_owned()
         } else {
             let doubled = current.saturating_mul(2);
-            format!(
-                "it, for example with `pm scale {typed} {}={doubled}`",
-                instance.instance_type
-            )
+            format!("it, for example with `pm scale {typed} {}={doubled}`", instance.instance_type)
         };
         format!("too slow for its load: scale {scale}; if it hangs, run `pm restart {typed}`")
     }
@@ -202,10 +184,7 @@ impl State {
         if node.silent.contains(&Role::Heart) {
             let application = self.applications.get(&instance.application)?;
             let (version, _) = self.type_of(instance)?;
-            if let Some(advice) = version
-                .directories()
-                .find_map(|one| self.silent_machine(application, &one.name))
-            {
+            if let Some(advice) = version.directories().find_map(|one| self.silent_machine(application, &one.name)) {
                 return Some(advice);
             }
             // If its replacement has no node, the lines of its type say what each one lacks.

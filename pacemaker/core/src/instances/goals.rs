@@ -11,8 +11,7 @@ use crate::transition::Transition;
 impl Transition<'_> {
     pub(crate) fn is_startable(&self, id: InstanceId) -> bool {
         self.state.instances.get(&id).is_some_and(|instance| {
-            self.state.desired_state(instance) == DesiredInstance::Running
-                && self.state.may_start(instance)
+            self.state.desired_state(instance) == DesiredInstance::Running && self.state.may_start(instance)
         })
     }
 
@@ -27,8 +26,7 @@ impl Transition<'_> {
         let is_wanted = match goal {
             InstanceGoal::Running => self.is_startable(id),
             InstanceGoal::Registered => {
-                instance.exposure != Exposure::In
-                    && self.state.desired_state(&instance) == DesiredInstance::Registered
+                instance.exposure != Exposure::In && self.state.desired_state(&instance) == DesiredInstance::Registered
             }
         };
         if !instance.assigned || instance.goal == goal || !is_wanted {
@@ -42,11 +40,7 @@ impl Transition<'_> {
     }
 
     /// Removes an instance from the table, because it is about to be stopped.
-    pub(crate) fn withdraw(
-        &mut self,
-        id: InstanceId,
-        generation: Generation,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn withdraw(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
         let is_unwanted = self.state.desired_state(&instance) != DesiredInstance::Running;
         if instance.exposure != Exposure::In || !is_unwanted {
@@ -57,11 +51,7 @@ impl Transition<'_> {
     }
 
     /// Starts the drain limit for its last requests.
-    pub(crate) fn begin_drain(
-        &mut self,
-        id: InstanceId,
-        generation: Generation,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn begin_drain(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
         if instance.exposure == Exposure::In || instance.draining_since.is_some() {
             return Err(stale(format!("instance {id} must not begin to drain")));
@@ -75,32 +65,21 @@ impl Transition<'_> {
     }
 
     /// Returns an instance to the table, because it is wanted again before it was stopped.
-    pub(crate) fn restore(
-        &mut self,
-        id: InstanceId,
-        generation: Generation,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn restore(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
-        let is_wanted = self.state.desired_state(&instance) == DesiredInstance::Running
-            && instance.goal == InstanceGoal::Running;
+        let is_wanted =
+            self.state.desired_state(&instance) == DesiredInstance::Running && instance.goal == InstanceGoal::Running;
         if instance.exposure != Exposure::Withdrawn || !is_wanted {
             return Err(stale(format!("instance {id} must not return to the table")));
         }
-        let serves = matches!(
-            instance.seen.state,
-            InstanceState::Running | InstanceState::Lost
-        );
+        let serves = matches!(instance.seen.state, InstanceState::Running | InstanceState::Lost);
         let exposure = if serves { Exposure::In } else { Exposure::Out };
         self.expose(id, exposure);
         Ok(())
     }
 
     /// Removes an instance from the assignment: its heart stops it and deletes its directory.
-    pub(crate) fn unassign(
-        &mut self,
-        id: InstanceId,
-        generation: Generation,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn unassign(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
         let is_gone = instance.assigned
             && instance.exposure != Exposure::In
@@ -114,11 +93,7 @@ impl Transition<'_> {
     }
 
     /// Drops the record of an instance that its node has removed.
-    pub(crate) fn forget(
-        &mut self,
-        id: InstanceId,
-        generation: Generation,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn forget(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
         if instance.assigned {
             return Err(stale(format!("instance {id} is still assigned")));
@@ -128,11 +103,7 @@ impl Transition<'_> {
     }
 
     /// Records that a lost instance of an exclusive type cannot be running.
-    pub(crate) fn presume_stopped(
-        &mut self,
-        id: InstanceId,
-        generation: Generation,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn presume_stopped(&mut self, id: InstanceId, generation: Generation) -> Result<(), Rejection> {
         let instance = self.fenced(id, generation)?;
         let is_lost = instance.seen.state == InstanceState::Lost;
         if !is_lost || instance.quiet || instance.wants_process() {
@@ -147,11 +118,7 @@ impl Transition<'_> {
     }
 
     /// Returns the instance if it has not changed since the plan.
-    pub(crate) fn fenced(
-        &self,
-        id: InstanceId,
-        generation: Generation,
-    ) -> Result<Instance, Rejection> {
+    pub(crate) fn fenced(&self, id: InstanceId, generation: Generation) -> Result<Instance, Rejection> {
         match self.state.instances.get(&id) {
             None => Err(stale(format!("there is no instance {id}"))),
             Some(instance) if instance.generation != generation => Err(stale(format!(

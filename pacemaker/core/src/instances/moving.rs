@@ -28,10 +28,7 @@ impl LogCommand for MoveInstance {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let instance = state.instances.get(&self.instance)?;
-        let (from, to) = (
-            state.describe_node(instance.node),
-            state.describe_node(self.to),
-        );
+        let (from, to) = (state.describe_node(instance.node), state.describe_node(self.to));
         let text = format!("moved instance {} from {from} to {to}", instance.id);
         Some(AuditMessage::application(instance.application, text))
     }
@@ -56,10 +53,7 @@ impl State {
             RejectionCode::Invalid.with(text)
         };
         let found = || {
-            let instance = self
-                .instances
-                .get(&id)
-                .filter(|instance| instance.assigned)?;
+            let instance = self.instances.get(&id).filter(|instance| instance.assigned)?;
             let application = self.applications.get(&instance.application)?;
             let version = application.current_version()?;
             let spec = version.instance_type(&instance.instance_type)?;
@@ -68,19 +62,13 @@ impl State {
         let (instance, application, version, spec) =
             found().ok_or_else(|| refuse("it is not an instance of a current release"))?;
         if let Some(job) = application.busy_with() {
-            return Err(refuse(&format!(
-                "job {job} of its application is still running"
-            )));
+            return Err(refuse(&format!("job {job} of its application is still running")));
         }
         if spec.exclusive {
-            return Err(refuse(
-                "its type is exclusive, so it would have to stop first",
-            ));
+            return Err(refuse("its type is exclusive, so it would have to stop first"));
         }
         if !self.is_steady(application, version, spec) {
-            return Err(refuse(
-                "other instances of its type are starting or stopping",
-            ));
+            return Err(refuse("other instances of its type are starting or stopping"));
         }
         let mut others = self.feasible_nodes(spec).map(|node| node.node.id);
         if to == instance.node || !others.any(|node| node == to) {
@@ -90,12 +78,7 @@ impl State {
     }
 
     /// True if a type has exactly the wanted instances, and all of them serve.
-    pub(super) fn is_steady(
-        &self,
-        application: &Application,
-        version: &Version,
-        spec: &InstanceTypeSpec,
-    ) -> bool {
+    pub(super) fn is_steady(&self, application: &Application, version: &Version, spec: &InstanceTypeSpec) -> bool {
         let desired = self.desired_type(application, version, spec);
         let mut instances = desired.wanted.iter();
         !desired.is_moving
@@ -106,11 +89,7 @@ impl State {
 
     /// The progress of an instance's move.
     pub fn move_progress(&self, instance: InstanceId) -> MoveProgress {
-        match self
-            .instances
-            .get(&instance)
-            .filter(|instance| instance.assigned)
-        {
+        match self.instances.get(&instance).filter(|instance| instance.assigned) {
             None => MoveProgress::Moved,
             Some(instance) if instance.is_moving => MoveProgress::Moving,
             Some(_) => MoveProgress::Staying,

@@ -67,9 +67,7 @@ impl State {
     }
 
     fn remedy(&self, node: NodeId) -> String {
-        let address = self
-            .node_summary(node)
-            .map_or_else(|| "it".to_owned(), |brief| brief.address.to_string());
+        let address = self.node_summary(node).map_or_else(|| "it".to_owned(), |brief| brief.address.to_string());
         format!(
             "open the ports of its instances, or correct `instance_address` if the machine's address is not {address}"
         )
@@ -85,10 +83,6 @@ fn describe_instances(instances: &[InstanceId]) -> String {
             let first = names.split_last().map_or(&[][..], |(_, first)| first);
             format!("Instances {} and {last}", first.join(", "))
         }
-        _ => format!(
-            "Instances {} and {} more",
-            names.join(", "),
-            instances.len().saturating_sub(INSTANCES_NAMED_MAX)
-        ),
+        _ => format!("Instances {} and {} more", names.join(", "), instances.len().saturating_sub(INSTANCES_NAMED_MAX)),
     }
 }

@@ -33,10 +33,7 @@ pub(crate) fn plan_observations(new_plan: &mut PlanBuilder<'_>, news: &mut BTree
         if new_plan.busy_nodes.contains(&id) {
             continue;
         }
-        let node = state
-            .nodes
-            .get(&id)
-            .filter(|node| node.is_reporting(Role::Heart));
+        let node = state.nodes.get(&id).filter(|node| node.is_reporting(Role::Heart));
         let (Some(node), Some(report)) = (node, reports.hearts.get(&id)) else {
             news.remove(&id);
             continue;
@@ -89,25 +86,19 @@ fn observe_node(new_plan: &mut PlanBuilder<'_>, node: &NodeRecord, report: &Hear
     let known: Vec<&Instance> = new_plan.state.instances_of_node(node).collect();
     // Removed instances are forgotten first, because another may already use their port.
     for instance in &known {
-        let is_gone = !instance.assigned
-            && report.assignment >= instance.goal_generation
-            && !reported.contains_key(&instance.id);
+        let is_gone =
+            !instance.assigned && report.assignment >= instance.goal_generation && !reported.contains_key(&instance.id);
         if is_gone {
             new_plan.busy_applications.insert(instance.application);
-            new_plan.add(Action::Forget {
-                instance: instance.id,
-                generation: instance.generation,
-            });
+            new_plan.add(Action::Forget { instance: instance.id, generation: instance.generation });
         }
     }
     for instance in known {
         let Some(seen) = reported.get(&instance.id) else {
             continue;
         };
-        let seen = ObservedState {
-            unreachable: new_plan.reach.unreachability(new_plan.state, instance),
-            ..seen.clone()
-        };
+        let seen =
+            ObservedState { unreachable: new_plan.reach.unreachability(new_plan.state, instance), ..seen.clone() };
         if is_news(new_plan.state, instance, &seen, report) {
             new_plan.busy_applications.insert(instance.application);
             new_plan.add(Action::Observe {
@@ -143,10 +134,7 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
             continue;
         }
         let mut observed = ObservedState::from(instance);
-        observed.failure = observed
-            .failure
-            .as_ref()
-            .map(|failure| truncated(state, failure));
+        observed.failure = observed.failure.as_ref().map(|failure| truncated(state, failure));
         observed.unready = unready_reason(state, instance);
         observed.is_overloaded = is_overloaded(state, report, instance.id);
         seen.insert(instance.id, observed);
@@ -157,15 +145,9 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
         let Some(port) = observed.port else {
             continue;
         };
-        let had_port = state
-            .instances
-            .get(id)
-            .is_some_and(|instance| instance.seen.port == Some(port));
+        let had_port = state.instances.get(id).is_some_and(|instance| instance.seen.port == Some(port));
         let candidate = (!had_port, *id);
-        owners
-            .entry(port)
-            .and_modify(|owner| *owner = candidate.min(*owner))
-            .or_insert(candidate);
+        owners.entry(port).and_modify(|owner| *owner = candidate.min(*owner)).or_insert(candidate);
     }
     let owning: BTreeSet<InstanceId> = owners.values().map(|(_, id)| *id).collect();
     for (id, observed) in &mut seen {
@@ -179,9 +161,7 @@ fn seen_instances(state: &State, report: &HeartReport) -> BTreeMap<InstanceId, O
 /// The reported health of an instance, once every pacemaker supports that.
 fn unready_reason(state: &State, report: &InstanceReport) -> Option<String> {
     let reason = report.unready.as_ref()?;
-    state
-        .supports(Feature::Readiness)
-        .then(|| truncate_message(reason))
+    state.supports(Feature::Readiness).then(|| truncate_message(reason))
 }
 
 /// True if the heart reports an instance as overloaded, once every pacemaker supports that.
@@ -200,18 +180,13 @@ impl Transition<'_> {
     ) -> Result<(), Rejection> {
         let before = self.fenced(id, generation)?;
         if seen.state == InstanceState::Lost {
-            return Err(stale(format!(
-                "a heart cannot report instance {id} as lost"
-            )));
+            return Err(stale(format!("a heart cannot report instance {id} as lost")));
         }
         if let Some(port) = seen.port {
             self.free_port(before.node, id, port);
         }
         let (index, now) = (self.index(), self.now());
-        let failure = seen
-            .failure
-            .as_ref()
-            .map(|failure| truncated(self.state, failure));
+        let failure = seen.failure.as_ref().map(|failure| truncated(self.state, failure));
         let Some(instance) = self.instance(id) else {
             return Err(stale(format!("there is no instance {id}")));
         };
@@ -237,9 +212,7 @@ impl Transition<'_> {
         self.expose(id, exposure);
         // No retry would change the package, so a job that only installs it must not wait.
         let is_refused = self.state.supports(Feature::RefusedPackages)
-            && failure
-                .as_ref()
-                .is_some_and(|one| one.code == FailureCode::PackageRefused);
+            && failure.as_ref().is_some_and(|one| one.code == FailureCode::PackageRefused);
         if seen.state == InstanceState::Failed && knows_goal && (wants_process || is_refused) {
             self.fail_job_of(&before, failure.as_ref());
             self.cancel_sibling_moves(&before);
@@ -253,12 +226,7 @@ impl Transition<'_> {
             .state
             .placed_on(node)
             .filter(|id| **id != owner)
-            .filter(|id| {
-                self.state
-                    .instances
-                    .get(id)
-                    .is_some_and(|other| other.seen.port == Some(port))
-            })
+            .filter(|id| self.state.instances.get(id).is_some_and(|other| other.seen.port == Some(port)))
             .copied()
             .collect();
         for other in others {
@@ -278,10 +246,7 @@ pub(crate) fn truncated(state: &State, failure: &Failure) -> Failure {
         output_tail: tail(&failure.output_tail, OUTPUT_TAIL_MAX_BYTES),
         fields: if state.supports(Feature::FailureFields) {
             let paths = failure.fields.new_databases.iter().take(PATHS_MAX);
-            FailureFields {
-                new_databases: paths.map(|path| truncate_message(path)).collect(),
-                ..failure.fields
-            }
+            FailureFields { new_databases: paths.map(|path| truncate_message(path)).collect(), ..failure.fields }
         } else {
             FailureFields::default()
         },

@@ -62,11 +62,7 @@ impl State {
         };
         let version = &self.for_command(application, version);
         self.one_off_of(
-            ReleaseRef {
-                application,
-                version,
-                confinement: self.confinement(application, version),
-            },
+            ReleaseRef { application, version, confinement: self.confinement(application, version) },
             instance_type,
             id,
             tried,
@@ -123,15 +119,9 @@ impl State {
         tried: &[NodeId],
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let application = self.find_application(application)?;
-        let is_user = matches!(
-            purpose,
-            ClientPurpose::User | ClientPurpose::UserWithoutName
-        );
-        let mut version = without_image(self.with_client_services(
-            application,
-            runnable_version(application)?,
-            purpose,
-        ));
+        let is_user = matches!(purpose, ClientPurpose::User | ClientPurpose::UserWithoutName);
+        let mut version =
+            without_image(self.with_client_services(application, runnable_version(application)?, purpose));
         if let Some(credentials) = &mut version.credentials {
             self.add_current_addresses(application.id, credentials);
             if !is_user {
@@ -143,10 +133,7 @@ impl State {
             ClientPurpose::User | ClientPurpose::UserWithoutName | ClientPurpose::Files => {}
             ClientPurpose::Database => {
                 version.pin_to_data_node(None);
-                version
-                    .spec
-                    .services
-                    .retain(|service| !service.is_directory());
+                version.spec.services.retain(|service| !service.is_directory());
                 version.spec.keep.clear();
             }
             ClientPurpose::FilesOn(node) => version.pin_to_data_node(Some(self.key_of(Some(node)))),
@@ -154,19 +141,14 @@ impl State {
         // The shell of a database can run any program. The leader's tasks need the pacemakers and new servers, so they
         // stay in the machine's network. They get neither the package nor the variables, which could replace `tar`.
         let mut confinement = self.confinement(application, &version);
-        let is_stripped =
-            !is_user && confinement != Confinement::NONE && application.serves.is_none();
+        let is_stripped = !is_user && confinement != Confinement::NONE && application.serves.is_none();
         if !is_user {
             confinement = Confinement::NONE;
         }
         if is_stripped {
             version.package = Some(PackageReference::empty());
         }
-        let release = ReleaseRef {
-            application,
-            version: &version,
-            confinement,
-        };
+        let release = ReleaseRef { application, version: &version, confinement };
         let (node, mut assigned) = self.one_off_of(release, None, id, tried)?;
         assigned.runtime.leave_out_compilers(&assigned.startup);
         if is_stripped {
@@ -178,29 +160,17 @@ impl State {
 
     /// The version with the credentials of the services that a client may be asked for. By name, that is any service
     /// whose data is kept, including those that only earlier versions use.
-    fn with_client_services(
-        &self,
-        application: &Application,
-        version: &Version,
-        purpose: ClientPurpose,
-    ) -> Version {
+    fn with_client_services(&self, application: &Application, version: &Version, purpose: ClientPurpose) -> Version {
         let mut version = version.clone();
         let mut credentials = version.service_credentials();
         let mut services = version.spec.services.clone();
-        let named = if purpose == ClientPurpose::UserWithoutName {
-            &[]
-        } else {
-            application.services.as_slice()
-        };
+        let named = if purpose == ClientPurpose::UserWithoutName { &[] } else { application.services.as_slice() };
         for service in named {
             let is_left_out = services.iter().all(|one| one.name != service.name);
             let known = self.all_credentials(application.id, service).pop();
             if let Some(known) = known.filter(|_| is_left_out) {
                 credentials.insert(service.name.to_string(), known);
-                services.push(ServiceSpec {
-                    env: BTreeMap::new(),
-                    ..service.clone()
-                });
+                services.push(ServiceSpec { env: BTreeMap::new(), ..service.clone() });
             }
         }
         version.credentials = Some(credentials);
@@ -217,11 +187,7 @@ impl State {
 
     fn one_off_of(
         &self,
-        ReleaseRef {
-            application,
-            version,
-            confinement,
-        }: ReleaseRef<'_>,
+        ReleaseRef { application, version, confinement }: ReleaseRef<'_>,
         instance_type: Option<&InstanceTypeName>,
         id: InstanceId,
         tried: &[NodeId],
@@ -234,10 +200,8 @@ impl State {
         let Some(spec) = spec else {
             let types = version.quantities.keys().map(InstanceTypeName::as_str);
             let types: Vec<&str> = types.collect();
-            return Err(RejectionCode::InstanceTypeNotFound.with(format!(
-                "`{name}` has no such instance type; it has {}",
-                types.join(", ")
-            )));
+            return Err(RejectionCode::InstanceTypeNotFound
+                .with(format!("`{name}` has no such instance type; it has {}", types.join(", "))));
         };
         let nodes = self.nodes.values().filter(|node| {
             !tried.contains(&node.node.id)
@@ -258,33 +222,22 @@ impl State {
                 application,
                 version,
                 spec,
-                PlacedInstance {
-                    id,
-                    goal: InstanceGoal::Running,
-                    node: node.node.id,
-                    confinement,
-                },
+                PlacedInstance { id, goal: InstanceGoal::Running, node: node.node.id, confinement },
             )
         });
         let Some((node, mut assigned)) = node.zip(assigned) else {
             if confinement != Confinement::NONE {
                 check_isolation(self, spec)?;
             }
-            return Err(RejectionCode::NotOffered.with(format!(
-                "no node can run `{}` of `{name}` now: `pm why {name}` explains why",
-                spec.name
-            )));
+            return Err(RejectionCode::NotOffered
+                .with(format!("no node can run `{}` of `{name}` now: `pm why {name}` explains why", spec.name)));
         };
         // It gets no requests, and does not count as an instance of its type.
         assigned.standalone = true;
         assigned.exclusive = false;
         assigned.network = self.network_of_command(
             node.node.id,
-            TypeRef {
-                application,
-                version,
-                spec,
-            },
+            TypeRef { application, version, spec },
             confinement,
             &mut version.service_credentials(),
         );
@@ -304,8 +257,7 @@ impl State {
         let application = self.find_application(application)?;
         let found = || {
             let instance = self.instances.get(&target)?;
-            let is_here = instance.application == application.id
-                && instance.seen.state == InstanceState::Running;
+            let is_here = instance.application == application.id && instance.seen.state == InstanceState::Running;
             let version = application.versions.get(&instance.version)?;
             let spec = version.instance_type(&instance.instance_type)?;
             let assigned = self.instance_of(
@@ -323,9 +275,8 @@ impl State {
         };
         found().ok_or_else(|| {
             let name = &application.name;
-            RejectionCode::VersionState.with(format!(
-                "`{name}` has no running instance {target}: `pm status {name}` lists them"
-            ))
+            RejectionCode::VersionState
+                .with(format!("`{name}` has no running instance {target}: `pm status {name}` lists them"))
         })
     }
 }

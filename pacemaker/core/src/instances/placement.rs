@@ -69,11 +69,7 @@ pub(crate) fn placement_deadlines(
 ///
 /// One leader must measure the whole wait, with a clock that was not changed. Times from an earlier leader, or from
 /// before a clock change, prove nothing about the time that has passed.
-fn presumed_stopped_at(
-    state: &State,
-    instance: &Instance,
-    elected: Timestamp,
-) -> Option<Timestamp> {
+fn presumed_stopped_at(state: &State, instance: &Instance, elected: Timestamp) -> Option<Timestamp> {
     if instance.wants_process() {
         return None;
     }
@@ -90,10 +86,7 @@ fn presume_stopped(new_plan: &mut PlanBuilder<'_>, application: &Application) {
         }
         for instance in state.instances_of(version) {
             if presumed_stopped_at(state, instance, elected).is_some_and(|at| new_plan.now >= at) {
-                new_plan.add(Action::PresumeStopped {
-                    instance: instance.id,
-                    generation: instance.generation,
-                });
+                new_plan.add(Action::PresumeStopped { instance: instance.id, generation: instance.generation });
             }
         }
     }
@@ -116,17 +109,11 @@ fn plan_type(
         return false;
     }
     place_missing(new_plan, application, version, spec, &desired, candidates);
-    let are_gone = !spec.exclusive
-        || state
-            .instances_of(version)
-            .all(|instance| instance.assigned || instance.quiet);
+    let are_gone = !spec.exclusive || state.instances_of(version).all(|instance| instance.assigned || instance.quiet);
     are_gone
         && desired.missing == 0
         && !desired.is_moving
-        && desired
-            .wanted
-            .iter()
-            .all(|(instance, wanted)| goal_matches(instance, *wanted))
+        && desired.wanted.iter().all(|(instance, wanted)| goal_matches(instance, *wanted))
 }
 
 /// True for a lost instance whose node has come back, but has reported only to an earlier leader.
@@ -142,9 +129,7 @@ fn awaits_report(new_plan: &PlanBuilder<'_>, instance: &Instance) -> bool {
 /// True if an instance's goal already matches its desired state.
 fn goal_matches(instance: &Instance, wanted: DesiredInstance) -> bool {
     match wanted {
-        DesiredInstance::Running => {
-            instance.goal == InstanceGoal::Running && instance.exposure != Exposure::Withdrawn
-        }
+        DesiredInstance::Running => instance.goal == InstanceGoal::Running && instance.exposure != Exposure::Withdrawn,
         DesiredInstance::Registered => instance.goal == InstanceGoal::Registered,
         DesiredInstance::Gone => false,
     }
@@ -154,11 +139,7 @@ fn goal_matches(instance: &Instance, wanted: DesiredInstance) -> bool {
 ///
 /// The removal of an instance that keeps crashing also removes the reason to avoid its node, and the nodes that are
 /// left decide which other instances of the type are kept.
-fn move_instances(
-    new_plan: &mut PlanBuilder<'_>,
-    spec: &InstanceTypeSpec,
-    desired: &DesiredType<'_>,
-) -> bool {
+fn move_instances(new_plan: &mut PlanBuilder<'_>, spec: &InstanceTypeSpec, desired: &DesiredType<'_>) -> bool {
     for (instance, wanted) in &desired.wanted {
         if let Some(action) = next_move(new_plan, instance, spec, *wanted) {
             let frees_node = matches!(action, Action::Unassign { .. })
@@ -183,51 +164,28 @@ fn next_move(
     let (id, generation) = (instance.id, instance.generation);
     let is_running_goal = instance.goal == InstanceGoal::Running;
     match wanted {
-        DesiredInstance::Running if !is_running_goal => new_plan
-            .state
-            .may_start(instance)
-            .then_some(Action::SetGoal {
-                instance: id,
-                generation,
-                goal: InstanceGoal::Running,
-            }),
+        DesiredInstance::Running if !is_running_goal => new_plan.state.may_start(instance).then_some(Action::SetGoal {
+            instance: id,
+            generation,
+            goal: InstanceGoal::Running,
+        }),
         DesiredInstance::Running => {
-            (instance.exposure == Exposure::Withdrawn).then_some(Action::Restore {
-                instance: id,
-                generation,
-            })
+            (instance.exposure == Exposure::Withdrawn).then_some(Action::Restore { instance: id, generation })
         }
         DesiredInstance::Registered if !is_running_goal => None,
-        DesiredInstance::Registered | DesiredInstance::Gone
-            if instance.exposure == Exposure::In =>
-        {
-            let waits = wanted == DesiredInstance::Gone
-                && new_plan
-                    .state
-                    .waits_for_replacement(instance, new_plan.reports);
-            (!waits).then_some(Action::Withdraw {
-                instance: id,
-                generation,
-            })
+        DesiredInstance::Registered | DesiredInstance::Gone if instance.exposure == Exposure::In => {
+            let waits =
+                wanted == DesiredInstance::Gone && new_plan.state.waits_for_replacement(instance, new_plan.reports);
+            (!waits).then_some(Action::Withdraw { instance: id, generation })
         }
-        DesiredInstance::Registered | DesiredInstance::Gone => {
-            match new_plan.release(instance, spec) {
-                Release::Waits => None,
-                Release::BeginsToDrain => Some(Action::BeginDrain {
-                    instance: id,
-                    generation,
-                }),
-                Release::Free if wanted == DesiredInstance::Registered => Some(Action::SetGoal {
-                    instance: id,
-                    generation,
-                    goal: InstanceGoal::Registered,
-                }),
-                Release::Free => Some(Action::Unassign {
-                    instance: id,
-                    generation,
-                }),
+        DesiredInstance::Registered | DesiredInstance::Gone => match new_plan.release(instance, spec) {
+            Release::Waits => None,
+            Release::BeginsToDrain => Some(Action::BeginDrain { instance: id, generation }),
+            Release::Free if wanted == DesiredInstance::Registered => {
+                Some(Action::SetGoal { instance: id, generation, goal: InstanceGoal::Registered })
             }
-        }
+            Release::Free => Some(Action::Unassign { instance: id, generation }),
+        },
     }
 }
 

@@ -30,9 +30,8 @@ impl Transition<'_> {
                 "release {number} of application {id} needs no more instances of `{instance_type}`"
             )));
         };
-        let goal = self
-            .initial_goal(&placing, node)
-            .ok_or_else(|| stale(format!("node {node} cannot run this instance")))?;
+        let goal =
+            self.initial_goal(&placing, node).ok_or_else(|| stale(format!("node {node} cannot run this instance")))?;
         let target = VersionTarget::new(id, number);
         let instance_id = self.add_instance(target, instance_type, node, goal);
         placing.missing = placing.missing.saturating_sub(1);
@@ -55,9 +54,7 @@ impl Transition<'_> {
         *counter = counter.saturating_add(1);
         let instance_id = InstanceId(*counter);
         let (index, now) = (self.index(), self.now());
-        let confinement = self
-            .state
-            .confinement_on(node, target.application, target.version);
+        let confinement = self.state.confinement_on(node, target.application, target.version);
         self.insert_instance(Instance {
             id: instance_id,
             application: target.application,
@@ -101,9 +98,7 @@ impl Transition<'_> {
     ) -> bool {
         placing.application == id
             && placing.version == number
-            && self
-                .placed_type(placing)
-                .is_some_and(|(_, _, spec)| spec.name == *instance_type)
+            && self.placed_type(placing).is_some_and(|(_, _, spec)| spec.name == *instance_type)
     }
 
     fn begin_placing(
@@ -128,10 +123,7 @@ impl Transition<'_> {
         })
     }
 
-    fn placed_type(
-        &self,
-        placing: &PlacementCache,
-    ) -> Option<(&Application, &Version, &InstanceTypeSpec)> {
+    fn placed_type(&self, placing: &PlacementCache) -> Option<(&Application, &Version, &InstanceTypeSpec)> {
         let application = self.state.applications.get(&placing.application)?;
         let version = application.versions.get(&placing.version)?;
         let spec = version.spec.instance_types.get(placing.position)?;
@@ -144,9 +136,8 @@ impl Transition<'_> {
     fn initial_goal(&self, placing: &PlacementCache, node: NodeId) -> Option<InstanceGoal> {
         let (application, version, spec) = self.placed_type(placing)?;
         let record = self.state.nodes.get(&node)?;
-        let is_feasible = record.takes_instances()
-            && suits(&record.node.description, spec)
-            && !placing.failing.contains(&node);
+        let is_feasible =
+            record.takes_instances() && suits(&record.node.description, spec) && !placing.failing.contains(&node);
         let goal = if spec.exclusive {
             InstanceGoal::Registered
         } else {

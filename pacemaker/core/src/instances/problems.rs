@@ -46,13 +46,8 @@ impl State {
         } else if group.spec.exclusive {
             format!("`pm restart {typed}` spreads them, with an interruption")
         } else {
-            "`pm cluster rebalance` spreads them, if another machine has room and can be reached"
-                .to_owned()
+            "`pm cluster rebalance` spreads them, if another machine has room and can be reached".to_owned()
         };
-        Some(format!(
-            "has all its {} instances on {}: {advice}",
-            group.placements.len(),
-            self.describe_node(node)
-        ))
+        Some(format!("has all its {} instances on {}: {advice}", group.placements.len(), self.describe_node(node)))
     }
 }

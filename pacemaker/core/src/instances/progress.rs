@@ -24,12 +24,7 @@ pub(crate) enum Level {
 }
 
 /// True if enough instances of every type of a version have come this far.
-pub(crate) fn has_reached(
-    state: &State,
-    application: &Application,
-    number: VersionNumber,
-    level: Level,
-) -> bool {
+pub(crate) fn has_reached(state: &State, application: &Application, number: VersionNumber, level: Level) -> bool {
     let Some(version) = application.versions.get(&number) else {
         return false;
     };
@@ -43,8 +38,7 @@ pub(crate) fn has_reached(
                 Some(InstanceGoal::Registered) => {
                     // A version that only waits for a restore has not shown that it starts.
                     level == Level::Placed
-                        || is_met(instance, InstanceGoal::Registered)
-                            && !application.has_holding_order()
+                        || is_met(instance, InstanceGoal::Registered) && !application.has_holding_order()
                 }
                 Some(InstanceGoal::Running) => reaches(instance, level),
             })
@@ -81,34 +75,26 @@ pub(crate) fn is_type_settled(
     spec: &InstanceTypeSpec,
 ) -> bool {
     state.goal_of_type(application, version, spec) != Some(InstanceGoal::Running)
-        || state
-            .assigned_of_type(version, spec)
-            .all(|instance| match instance.seen.state {
-                InstanceState::Failed | InstanceState::Lost => true,
-                InstanceState::Running => is_met(instance, InstanceGoal::Running),
-                InstanceState::Allocated
-                | InstanceState::Registered
-                | InstanceState::Starting
-                | InstanceState::Stopping
-                | InstanceState::Stopped => false,
-            })
+        || state.assigned_of_type(version, spec).all(|instance| match instance.seen.state {
+            InstanceState::Failed | InstanceState::Lost => true,
+            InstanceState::Running => is_met(instance, InstanceGoal::Running),
+            InstanceState::Allocated
+            | InstanceState::Registered
+            | InstanceState::Starting
+            | InstanceState::Stopping
+            | InstanceState::Stopped => false,
+        })
 }
 
 /// True if no heart can report an instance, because its node has none or is silent.
 pub(crate) fn is_silent(state: &State, instance: &Instance) -> bool {
-    state
-        .nodes
-        .get(&instance.node)
-        .is_none_or(|node| !node.is_reporting(Role::Heart))
+    state.nodes.get(&instance.node).is_none_or(|node| !node.is_reporting(Role::Heart))
 }
 
 impl State {
     /// Every instance of a version that is not forgotten.
     pub(crate) fn instances_of(&self, version: &Version) -> impl Iterator<Item = &Instance> {
-        version
-            .instances
-            .iter()
-            .filter_map(|instance| self.instances.get(instance))
+        version.instances.iter().filter_map(|instance| self.instances.get(instance))
     }
 
     /// The assigned instances of one type of a version.
@@ -117,8 +103,7 @@ impl State {
         version: &Version,
         spec: &InstanceTypeSpec,
     ) -> impl Iterator<Item = &Instance> {
-        self.instances_of(version)
-            .filter(|instance| instance.assigned && instance.instance_type == spec.name)
+        self.instances_of(version).filter(|instance| instance.assigned && instance.instance_type == spec.name)
     }
 
     /// The instances of all versions of an application.

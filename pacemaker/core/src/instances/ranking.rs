@@ -45,16 +45,8 @@ pub(crate) struct RankedInstances<'a> {
 }
 
 impl<'a> RankedInstances<'a> {
-    pub(crate) fn new(
-        state: &State,
-        spec: &InstanceTypeSpec,
-        goal: InstanceGoal,
-        assigned: Vec<&'a Instance>,
-    ) -> Self {
-        let mut ranked = Self {
-            settled: Vec::with_capacity(assigned.len()),
-            ..Self::default()
-        };
+    pub(crate) fn new(state: &State, spec: &InstanceTypeSpec, goal: InstanceGoal, assigned: Vec<&'a Instance>) -> Self {
+        let mut ranked = Self { settled: Vec::with_capacity(assigned.len()), ..Self::default() };
         let may_replace = goal == InstanceGoal::Running && !spec.exclusive;
         for instance in assigned {
             if instance.seen.state == InstanceState::Lost {
@@ -67,22 +59,14 @@ impl<'a> RankedInstances<'a> {
                 ranked.settled.push(instance);
             }
         }
-        ranked.is_moving =
-            !ranked.lost.is_empty() || !ranked.leaving.is_empty() || !ranked.failing.is_empty();
-        ranked
-            .failing_nodes
-            .extend(ranked.failing.iter().map(|instance| instance.node));
+        ranked.is_moving = !ranked.lost.is_empty() || !ranked.leaving.is_empty() || !ranked.failing.is_empty();
+        ranked.failing_nodes.extend(ranked.failing.iter().map(|instance| instance.node));
         ranked.can_move = ranked.is_moving && state.has_feasible_node(spec, &ranked.failing_nodes);
         if !ranked.can_move {
             let staying = ranked.failing.drain(..).chain(ranked.leaving.drain(..));
             ranked.settled.extend(staying);
         }
-        for kind in [
-            &mut ranked.settled,
-            &mut ranked.failing,
-            &mut ranked.leaving,
-            &mut ranked.lost,
-        ] {
+        for kind in [&mut ranked.settled, &mut ranked.failing, &mut ranked.leaving, &mut ranked.lost] {
             kind.sort_by_key(|instance| rank(instance, goal));
         }
         ranked
@@ -105,22 +89,13 @@ impl<'a> RankedInstances<'a> {
             instances.iter().take(count).filter(serves).count()
         };
         let settled = self.settled.len().min(quantity);
-        let (serving, shortfall) = (
-            count_serving(&self.settled, settled),
-            quantity.saturating_sub(settled),
-        );
+        let (serving, shortfall) = (count_serving(&self.settled, settled), quantity.saturating_sub(settled));
         let spares = quantity.saturating_add(SPARES_MAX).saturating_sub(settled);
-        let failing = if serving >= quantity {
-            0
-        } else {
-            self.failing.len().min(spares)
-        };
-        let still_needed = |serving: usize, instances: &[&Instance]| {
-            instances.len().min(quantity.saturating_sub(serving))
-        };
+        let failing = if serving >= quantity { 0 } else { self.failing.len().min(spares) };
+        let still_needed =
+            |serving: usize, instances: &[&Instance]| instances.len().min(quantity.saturating_sub(serving));
         let leaving = still_needed(serving, &self.leaving);
-        let staying = count_serving(&self.failing, failing)
-            .saturating_add(count_serving(&self.leaving, leaving));
+        let staying = count_serving(&self.failing, failing).saturating_add(count_serving(&self.leaving, leaving));
         let lost = still_needed(serving.saturating_add(staying), &self.lost);
         // Idle instances on a silent node wait there until it comes back.
         let idle = match goal {
@@ -133,9 +108,7 @@ impl<'a> RankedInstances<'a> {
         desired.assign(&self.failing, &[(wanted, failing)]);
         desired.assign_no_start(&self.leaving, goal, leaving);
         desired.assign(&self.lost, &[(wanted, lost)]);
-        let missing = shortfall
-            .min(spares.saturating_sub(failing))
-            .saturating_sub(idle);
+        let missing = shortfall.min(spares.saturating_sub(failing)).saturating_sub(idle);
         desired.finish(missing)
     }
 
@@ -147,13 +120,9 @@ impl<'a> RankedInstances<'a> {
         let settled = self.settled.len().min(quantity);
         let (retained, surplus) = self.settled.split_at(settled);
         // Instances with the goal to run come first, so that they are not stopped.
-        let (mut retained, idle): (Vec<&'a Instance>, Vec<&'a Instance>) = retained
-            .iter()
-            .partition(|instance| instance.goal == InstanceGoal::Running);
-        let prepared = idle
-            .iter()
-            .filter(|instance| is_met(instance, InstanceGoal::Registered))
-            .count();
+        let (mut retained, idle): (Vec<&'a Instance>, Vec<&'a Instance>) =
+            retained.iter().partition(|instance| instance.goal == InstanceGoal::Running);
+        let prepared = idle.iter().filter(|instance| is_met(instance, InstanceGoal::Registered)).count();
         let ready = retained.len().saturating_add(prepared);
         retained.extend(idle);
         let leaving = self.leaving.len().min(quantity.saturating_sub(ready));
@@ -161,18 +130,11 @@ impl<'a> RankedInstances<'a> {
         // A lost instance is removed before its replacement may start, and stays only if there is no replacement. Both
         // together never have the goal to run more often than requested.
         let existing = running.saturating_add(leaving);
-        let lost = if self.can_move {
-            0
-        } else {
-            self.lost.len().min(quantity.saturating_sub(existing))
-        };
+        let lost = if self.can_move { 0 } else { self.lost.len().min(quantity.saturating_sub(existing)) };
         let wanted = wanted_for(goal);
         let mut desired = self.empty_desired();
         let idle = settled.saturating_sub(running);
-        desired.assign(
-            &retained,
-            &[(wanted, running), (DesiredInstance::Registered, idle)],
-        );
+        desired.assign(&retained, &[(wanted, running), (DesiredInstance::Registered, idle)]);
         desired.assign(surplus, &[]);
         desired.assign_no_start(&self.leaving, goal, leaving);
         desired.assign(&self.lost, &[(wanted, lost)]);
@@ -194,16 +156,13 @@ impl<'a> DesiredType<'a> {
     /// Assigns a goal to the first `count` instances but starts none, because they cannot stay where they are.
     fn assign_no_start(&mut self, instances: &[&'a Instance], goal: InstanceGoal, count: usize) {
         let (retained, rest) = instances.split_at(count.min(instances.len()));
-        let verdicts = retained
-            .iter()
-            .map(|instance| (*instance, wanted_for(instance.goal.min(goal))));
+        let verdicts = retained.iter().map(|instance| (*instance, wanted_for(instance.goal.min(goal))));
         self.wanted.extend(verdicts);
         self.assign(rest, &[]);
     }
 
     fn finish(mut self, missing: usize) -> Self {
-        self.wanted
-            .sort_unstable_by_key(|(instance, _)| instance.id);
+        self.wanted.sort_unstable_by_key(|(instance, _)| instance.id);
         self.missing = u32::try_from(missing).unwrap_or(u32::MAX);
         self
     }

@@ -83,11 +83,7 @@ impl State {
     }
 
     /// The next move that spreads one type.
-    pub fn next_spreading_move(
-        &self,
-        key: &TypeKey,
-        reports: &NodeReports,
-    ) -> Option<InstanceMove> {
+    pub fn next_spreading_move(&self, key: &TypeKey, reports: &NodeReports) -> Option<InstanceMove> {
         let mut groups = self.type_groups();
         let mut model = Model::of(self, reports, &groups);
         let group = groups.iter_mut().find(|group| group.key() == *key)?;
@@ -121,9 +117,8 @@ impl State {
             };
             groups.extend(version.types().map(|spec| {
                 let instances = self.instances_of(version);
-                let members = instances.filter(|instance| {
-                    instance.instance_type == spec.name && instance.wants_process()
-                });
+                let members =
+                    instances.filter(|instance| instance.instance_type == spec.name && instance.wants_process());
                 TypeGroup {
                     application,
                     version,
@@ -163,10 +158,7 @@ fn count_by_key<K: Ord>(keys: impl Iterator<Item = K>) -> BTreeMap<K, usize> {
 
 fn usage<'a>(reports: &'a NodeReports, instance: &Instance) -> Option<&'a Usage> {
     let mut instances = reports.hearts.get(&instance.node)?.report.instances.iter();
-    instances
-        .find(|report| report.id == instance.id)?
-        .usage
-        .as_ref()
+    instances.find(|report| report.id == instance.id)?.usage.as_ref()
 }
 
 /// True unless its heart reports that an instance has written no files that would be lost with it.
@@ -187,16 +179,9 @@ enum Goal {
 
 impl<'a> Model<'a> {
     fn of(state: &'a State, reports: &'a NodeReports, groups: &[TypeGroup<'_>]) -> Self {
-        let totals = count_by_key(
-            groups
-                .iter()
-                .flat_map(|group| &group.placements)
-                .map(|(_, at)| *at),
-        );
+        let totals = count_by_key(groups.iter().flat_map(|group| &group.placements).map(|(_, at)| *at));
         let available = state.nodes.values().filter(|node| node.takes_instances());
-        let emptiest = available
-            .map(|node| totals.get(&node.node.id).copied().unwrap_or_default())
-            .min();
+        let emptiest = available.map(|node| totals.get(&node.node.id).copied().unwrap_or_default()).min();
         Self {
             state,
             reports,
@@ -227,25 +212,17 @@ impl<'a> Model<'a> {
         let helps = |to: NodeId| {
             let (on_source, on_target) = (tally.on_node(from), tally.on_node(to));
             let (from_zone, to_zone) = (self.zone(from), self.zone(to));
-            let keeps_zones =
-                from_zone == to_zone || tally.in_zone(from_zone) > tally.in_zone(to_zone);
+            let keeps_zones = from_zone == to_zone || tally.in_zone(from_zone) > tally.in_zone(to_zone);
             match goal {
                 Goal::Spread => {
-                    on_source > on_target.saturating_add(1)
-                        && (keeps_zones || !group.spec.placement.spread_zones)
+                    on_source > on_target.saturating_add(1) && (keeps_zones || !group.spec.placement.spread_zones)
                 }
                 Goal::Level => {
-                    on_source > on_target
-                        && keeps_zones
-                        && self.total(from) > self.total(to).saturating_add(1)
+                    on_source > on_target && keeps_zones && self.total(from) > self.total(to).saturating_add(1)
                 }
             }
         };
-        let size = group
-            .version
-            .package
-            .as_ref()
-            .map_or(0, |package| package.size);
+        let size = group.version.package.as_ref().map_or(0, |package| package.size);
         let needed = self.memory_of(group, instance);
         let fits = |to: NodeId| {
             let heart = self.reports.hearts.get(&to);
@@ -263,32 +240,20 @@ impl<'a> Model<'a> {
     /// The best of the nodes that can run a type and meet a condition.
     fn best(&self, group: &TypeGroup<'_>, condition: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let tally = self.tally(group);
-        let nodes = self
-            .state
-            .feasible_nodes(group.spec)
-            .map(|node| node.node.id);
-        nodes
-            .filter(|node| condition(*node))
-            .min_by_key(|node| self.rank(group, &tally, *node))
+        let nodes = self.state.feasible_nodes(group.spec).map(|node| node.node.id);
+        nodes.filter(|node| condition(*node)).min_by_key(|node| self.rank(group, &tally, *node))
     }
 
     /// The order of nodes for a type, the emptiest first.
     fn rank(&self, group: &TypeGroup<'_>, tally: &Tally<'a>, node: NodeId) -> [usize; 4] {
         let in_zone = tally.in_zone(self.zone(node));
-        let first = if group.spec.placement.spread_zones {
-            in_zone
-        } else {
-            0
-        };
+        let first = if group.spec.placement.spread_zones { in_zone } else { 0 };
         [first, tally.on_node(node), in_zone, self.total(node)]
     }
 
     fn tally(&self, group: &TypeGroup<'_>) -> Tally<'a> {
         let nodes = || group.placements.iter().map(|(_, at)| *at);
-        Tally {
-            nodes: count_by_key(nodes()),
-            zones: count_by_key(nodes().map(|node| self.zone(node))),
-        }
+        Tally { nodes: count_by_key(nodes()), zones: count_by_key(nodes().map(|node| self.zone(node))) }
     }
 
     fn record(&mut self, group: &mut TypeGroup<'_>, id: InstanceId, to: NodeId) {
@@ -330,17 +295,9 @@ impl<'a> Model<'a> {
 
     /// The bytes that a node would lack if it got `extra`. Zero if it has not reported its memory.
     fn memory_shortfall(&self, node: NodeId, extra: u64) -> u64 {
-        let load = self
-            .reports
-            .hearts
-            .get(&node)
-            .map(|heart| heart.report.load);
+        let load = self.reports.hearts.get(&node).map(|heart| heart.report.load);
         let free = load.filter(|load| load.memory_total > 0);
         let added = self.added.get(&node).copied().unwrap_or_default();
-        free.map_or(0, |load| {
-            added
-                .saturating_add(extra)
-                .saturating_sub(load.memory_available)
-        })
+        free.map_or(0, |load| added.saturating_add(extra).saturating_sub(load.memory_available))
     }
 }

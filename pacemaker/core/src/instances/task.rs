@@ -6,8 +6,8 @@ use common::application::{HOME, Limits, Program, RuntimeSpec, StopSpec};
 use common::assignment::{AssignedInstance, PackageReference, Subject};
 use common::digest::Digest;
 use common::id::{
-    ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, PluginName, VersionId,
-    VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, InstanceId, InstanceTypeName, NodeId, PluginName, VersionId, VersionNumber,
+    WorkspaceStub,
 };
 use common::instance::InstanceGoal;
 use common::node::Role;
@@ -37,14 +37,9 @@ impl State {
     ) -> Result<(NodeId, AssignedInstance), Rejection> {
         let workspace = self.find_workspace(stub)?;
         let known = self.application_by_name(workspace.id, name);
-        let hearts = self
-            .nodes
-            .values()
-            .filter(|node| node.takes_commands() && !tried.contains(&node.node.id));
+        let hearts = self.nodes.values().filter(|node| node.takes_commands() && !tried.contains(&node.node.id));
         let hash = |node: NodeId| Digest::of(format!("{stub} {name} {node}").as_bytes());
-        let chosen = hearts
-            .map(|node| node.node.id)
-            .min_by_key(|node| (self.is_draining(*node), hash(*node)));
+        let chosen = hearts.map(|node| node.node.id).min_by_key(|node| (self.is_draining(*node), hash(*node)));
         let instance_type = InstanceTypeName::parse(INSTANCE_TYPE);
         let plugin = PluginName::parse(RUNTIME);
         let (Some(node), Ok(instance_type), Ok(plugin)) = (chosen, instance_type, plugin) else {
@@ -68,12 +63,7 @@ impl State {
             },
             instance_type,
             package: PackageReference::empty(),
-            runtime: RuntimeSpec {
-                plugin,
-                version: "1".to_owned(),
-                program: Program::Environment,
-                tools: Vec::new(),
-            },
+            runtime: RuntimeSpec { plugin, version: "1".to_owned(), program: Program::Environment, tools: Vec::new() },
             startup: Vec::new(),
             env: BTreeMap::from([
                 ("PM_URL".to_owned(), self.pacemaker_urls()),

@@ -38,12 +38,8 @@ impl LogCommand for ChangeIsolation {
                 let state = if is_on { "on" } else { "off" };
                 AuditMessage::cluster(format!("turned the isolation of applications {state}"))
             }
-            IsolationChange::Open { address } => {
-                AuditMessage::cluster(format!("opened {address} to all applications"))
-            }
-            IsolationChange::Close { address } => {
-                AuditMessage::cluster(format!("closed {address} to applications"))
-            }
+            IsolationChange::Open { address } => AuditMessage::cluster(format!("opened {address} to all applications")),
+            IsolationChange::Close { address } => AuditMessage::cluster(format!("closed {address} to applications")),
             IsolationChange::Exempt { application, from } => {
                 let text = match (from.network, from.system_calls) {
                     (true, true) => "exempted it from isolation",
@@ -68,39 +64,19 @@ impl LogCommand for ChangeIsolation {
             }
             IsolationChange::Open { address } => {
                 change.state.check_can_open(address)?;
-                change
-                    .state
-                    .network
-                    .isolation
-                    .opened
-                    .insert(canonical(address));
+                change.state.network.isolation.opened.insert(canonical(address));
             }
             IsolationChange::Close { address } => {
-                if !change
-                    .state
-                    .network
-                    .isolation
-                    .opened
-                    .remove(&canonical(address))
-                {
-                    return Err(RejectionCode::Invalid.with(format!(
-                        "{address} is not open: `pm cluster isolate show` lists the open addresses"
-                    )));
+                if !change.state.network.isolation.opened.remove(&canonical(address)) {
+                    return Err(RejectionCode::Invalid
+                        .with(format!("{address} is not open: `pm cluster isolate show` lists the open addresses")));
                 }
             }
             IsolationChange::Exempt { application, from } => {
-                change
-                    .state
-                    .find_application(application)?
-                    .check_not_managed()?;
-                let (applications, isolation) = (
-                    &change.state.applications,
-                    &mut change.state.network.isolation,
-                );
+                change.state.find_application(application)?.check_not_managed()?;
+                let (applications, isolation) = (&change.state.applications, &mut change.state.network.isolation);
                 isolation.exempt.insert(application, from);
-                isolation
-                    .exempt
-                    .retain(|id, from| *from != Confinement::NONE && applications.contains_key(id));
+                isolation.exempt.retain(|id, from| *from != Confinement::NONE && applications.contains_key(id));
                 change.queue_restarts(vec![application]);
             }
         }
@@ -126,9 +102,7 @@ impl LogCommand for ContinueIsolation {
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let application = state.applications.get(&self.application)?;
         let text = "began a restart for a change of the isolation".to_owned();
-        state
-            .needs_restart(application)
-            .then(|| AuditMessage::application(self.application, text))
+        state.needs_restart(application).then(|| AuditMessage::application(self.application, text))
     }
 
     /// Each application gets one attempt. If that is refused or fails, it stays among the problems of the cluster.
@@ -139,12 +113,7 @@ impl LogCommand for ContinueIsolation {
         let application = self.application;
         change.state.network.isolation.waiting.remove(&application);
         // A rollback would bring its instances back as they are.
-        if change
-            .state
-            .applications
-            .get(&application)
-            .is_some_and(|found| change.state.is_warm_outdated(found))
-        {
+        if change.state.applications.get(&application).is_some_and(|found| change.state.is_warm_outdated(found)) {
             change.stop_warm(application);
         }
         let found = change.state.applications.get(&application);
@@ -164,11 +133,7 @@ impl State {
             return None;
         }
         let mut waiting = self.network.isolation.waiting.iter().copied();
-        let is_ready = |id: &ApplicationId| {
-            self.applications
-                .get(id)
-                .is_none_or(|found| check_idle(found).is_ok())
-        };
+        let is_ready = |id: &ApplicationId| self.applications.get(id).is_none_or(|found| check_idle(found).is_ok());
         let application = waiting.find(is_ready)?;
         Some(ContinueIsolation { application })
     }
@@ -189,20 +154,15 @@ impl State {
 
     fn needs_restart(&self, application: &Application) -> bool {
         let current = application.current_version();
-        current.is_some_and(|version| {
-            self.runs_without(application, self.confinement(application, version))
-        })
+        current.is_some_and(|version| self.runs_without(application, self.confinement(application, version)))
     }
 
     /// True if the previous release is still running with another confinement.
     fn is_warm_outdated(&self, application: &Application) -> bool {
-        let warm = application
-            .warm
-            .and_then(|warm| application.versions.get(&warm.version));
+        let warm = application.warm.and_then(|warm| application.versions.get(&warm.version));
         warm.is_some_and(|version| {
             let wanted = self.confinement(application, version);
-            self.instances_of(version)
-                .any(|instance| instance.confinement != wanted)
+            self.instances_of(version).any(|instance| instance.confinement != wanted)
         })
     }
 
@@ -211,9 +171,9 @@ impl State {
         let mut descriptions = hearts.map(|node| &node.node.description).peekable();
         if descriptions.peek().is_some() && descriptions.all(cannot_isolate) {
             let needs = Capability::Isolation.needs();
-            return Err(RejectionCode::NotOffered.with(format!(
-                "no node can isolate applications: a node needs {needs}"
-            )));
+            return Err(
+                RejectionCode::NotOffered.with(format!("no node can isolate applications: a node needs {needs}"))
+            );
         }
         Ok(())
     }
@@ -226,8 +186,7 @@ impl State {
             )));
         }
         if self.network.isolation.opened.len() >= OPENED_MAX {
-            return Err(RejectionCode::LimitExceeded
-                .with(format!("at most {OPENED_MAX} addresses can be open")));
+            return Err(RejectionCode::LimitExceeded.with(format!("at most {OPENED_MAX} addresses can be open")));
         }
         Ok(())
     }
@@ -240,9 +199,7 @@ impl Transition<'_> {
         candidates.retain(|id| {
             state.applications.get(id).is_some_and(|found| {
                 found.serves.is_none()
-                    && (found.job.is_some()
-                        || state.needs_restart(found)
-                        || state.is_warm_outdated(found))
+                    && (found.job.is_some() || state.needs_restart(found) || state.is_warm_outdated(found))
             })
         });
         self.state.network.isolation.waiting.extend(candidates);

@@ -16,9 +16,7 @@ impl State {
         IsolationView {
             is_on: self.is_isolated(),
             opened: isolation.opened.iter().copied().collect(),
-            applications: applications
-                .filter_map(|application| self.isolation_of(application))
-                .collect(),
+            applications: applications.filter_map(|application| self.isolation_of(application)).collect(),
             is_restarting: !isolation.waiting.is_empty() || self.is_restarting_for_isolation(),
             problems: self.isolation_problems(),
         }
@@ -26,9 +24,7 @@ impl State {
 
     fn isolation_of(&self, application: &Application) -> Option<ApplicationIsolation> {
         let (name, workspace) = self.application_name(application.id)?;
-        let wanted = application
-            .current_version()
-            .map(|version| self.confinement_if_on(application, version));
+        let wanted = application.current_version().map(|version| self.confinement_if_on(application, version));
         let view = ApplicationIsolation {
             workspace: workspace.clone(),
             name: name.clone(),
@@ -36,8 +32,7 @@ impl State {
             restarts_if_on: self.runs_without(application, wanted.unwrap_or_default()),
             restarts_if_off: self.runs_without(application, Confinement::NONE),
         };
-        (view.restarts_if_on || view.restarts_if_off || view.exempt != Confinement::NONE)
-            .then_some(view)
+        (view.restarts_if_on || view.restarts_if_off || view.exempt != Confinement::NONE).then_some(view)
     }
 
     /// The problems, one sentence each.
@@ -59,11 +54,8 @@ impl State {
                 && !self.network.isolation.waiting.contains(&application.id)
         });
         let applications = idle.filter_map(|application| {
-            let version = application
-                .versions
-                .values()
-                .rev()
-                .find(|version| self.runs_otherwise(application, version))?;
+            let version =
+                application.versions.values().rev().find(|version| self.runs_otherwise(application, version))?;
             let (typed, number) = (self.typed(application.id), version.number);
             let remedy = if !version.has_sandbox {
                 "it is older than sandboxes, so deploy it again".to_owned()
@@ -72,11 +64,7 @@ impl State {
             } else {
                 format!("`pm release stop {typed} {number}` stops it")
             };
-            let state = if is_on {
-                "does not run with the chosen isolation"
-            } else {
-                "is still isolated"
-            };
+            let state = if is_on { "does not run with the chosen isolation" } else { "is still isolated" };
             Some(format!("Release {number} of `{typed}` {state}: {remedy}."))
         });
         nodes.chain(applications).collect()
@@ -89,15 +77,10 @@ impl State {
         } else {
             Confinement::NONE
         };
-        let is_warm = application
-            .warm
-            .as_ref()
-            .is_some_and(|warm| warm.version == version.number);
+        let is_warm = application.warm.as_ref().is_some_and(|warm| warm.version == version.number);
         version.goal == VersionGoal::Running
             && !is_warm
-            && self
-                .instances_of(version)
-                .any(|instance| instance.wants_process() && instance.confinement != wanted)
+            && self.instances_of(version).any(|instance| instance.wants_process() && instance.confinement != wanted)
     }
 
     /// The reminder for a real cluster whose administrator has not chosen yet.
@@ -113,8 +96,6 @@ impl State {
     pub(crate) fn has_open_neighbors(&self, application: &Application) -> bool {
         let mut exempt = self.network.isolation.exempt.iter();
         !self.is_isolated()
-            || exempt.any(|(id, from)| {
-                from.network && *id != application.id && self.applications.contains_key(id)
-            })
+            || exempt.any(|(id, from)| from.network && *id != application.id && self.applications.contains_key(id))
     }
 }

@@ -40,16 +40,12 @@ impl LogCommand for AbortJob {
         }
         let procedure = change.state.procedures.get(&job.parent.unwrap_or(id));
         if procedure.is_some_and(Procedure::is_going_back) {
-            let reason = format!(
-                "job {id} is already putting the earlier release and data back: wait until it has ended"
-            );
+            let reason =
+                format!("job {id} is already putting the earlier release and data back: wait until it has ended");
             return Err(RejectionCode::VersionState.with(reason));
         }
-        let is_deploying = change
-            .state
-            .applications
-            .get(&job.application)
-            .is_some_and(|application| application.job == Some(id));
+        let is_deploying =
+            change.state.applications.get(&job.application).is_some_and(|application| application.job == Some(id));
         if change.state.procedures.contains_key(&id) && !is_deploying {
             return change.abort_procedure(id);
         }
@@ -87,9 +83,7 @@ impl LogCommand for AbortJob {
                 ));
             }
         }
-        if application.current == Some(job.version_number)
-            && !change.state.is_abortable_when_current(record)
-        {
+        if application.current == Some(job.version_number) && !change.state.is_abortable_when_current(record) {
             return refuse(format!(
                 "release {} is already current: roll back instead of aborting job {id}",
                 job.version_number

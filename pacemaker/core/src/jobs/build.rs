@@ -33,17 +33,13 @@ pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) 
         .filter(|job| is_building(job) && new_plan.state.due_search(job.job.id).is_none())?;
     let is_release = job.step() == Some(StepName::Release);
     match job.builder {
-        Some(builder) if can_build(new_plan, builder) => {
-            outcome(new_plan, job.job.id, builder, is_release)
-        }
+        Some(builder) if can_build(new_plan, builder) => outcome(new_plan, job.job.id, builder, is_release),
         // The release commands may have done anything, and may still be running.
-        Some(builder) if is_release => {
-            are_commands_lost(new_plan, builder).then(|| Action::FailBuild {
-                job: job.job.id,
-                node: builder,
-                failure: interrupted(),
-            })
-        }
+        Some(builder) if is_release => are_commands_lost(new_plan, builder).then(|| Action::FailBuild {
+            job: job.job.id,
+            node: builder,
+            failure: interrupted(),
+        }),
         None | Some(_) if is_release => assign_release(new_plan, job),
         None | Some(_) => assign(new_plan, job),
     }
@@ -51,10 +47,7 @@ pub(crate) fn plan_build(new_plan: &PlanBuilder<'_>, application: &Application) 
 
 /// True while a node has something to run for a job.
 fn is_building(job: &JobRecord) -> bool {
-    matches!(
-        job.step(),
-        Some(StepName::Prepare | StepName::Release | StepName::Run)
-    )
+    matches!(job.step(), Some(StepName::Prepare | StepName::Release | StepName::Run))
 }
 
 /// The jobs that a build waits for on its node. Hearts start builds in the order of their arrival.
@@ -64,19 +57,11 @@ pub(super) fn builds_ahead(state: &State, job: JobId, node: NodeId) -> Vec<JobId
     };
     let builds = node.builds.iter().filter_map(|id| state.jobs.get(id));
     let builds = builds.filter(|record| record.step() == Some(StepName::Prepare));
-    let mut builds: Vec<_> = builds
-        .map(|record| (record.generation, record.job.id))
-        .collect();
+    let mut builds: Vec<_> = builds.map(|record| (record.generation, record.job.id)).collect();
     builds.sort_unstable();
-    let running = builds
-        .iter()
-        .take(usize::from(node.node.description.builds.at_once));
+    let running = builds.iter().take(usize::from(node.node.description.builds.at_once));
     let running: Vec<JobId> = running.map(|(_, id)| *id).collect();
-    if running.contains(&job) {
-        Vec::new()
-    } else {
-        running
-    }
+    if running.contains(&job) { Vec::new() } else { running }
 }
 
 /// The failure of release commands whose node is gone.
@@ -98,24 +83,15 @@ fn assign_release(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action>
     let spec = version.release_type()?;
     let nodes = state.instance_nodes(None).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
-        let knows_release =
-            report.is_some_and(|heart| heart.report.protocol.supports(Feature::ReleaseCommands));
+        let knows_release = report.is_some_and(|heart| heart.report.protocol.supports(Feature::ReleaseCommands));
         knows_release && suits(&node.node.description, spec)
     });
     let node = nodes.min_by_key(|node| (node.builds.len(), node.instances.len(), node.node.id))?;
-    Some(Action::AssignBuild {
-        job: job.job.id,
-        node: node.node.id,
-        instead_of: job.builder,
-    })
+    Some(Action::AssignBuild { job: job.job.id, node: node.node.id, instead_of: job.builder })
 }
 
 fn can_build(new_plan: &PlanBuilder<'_>, node: NodeId) -> bool {
-    new_plan
-        .state
-        .nodes
-        .get(&node)
-        .is_some_and(|node| !node.silent.contains(&Role::Heart))
+    new_plan.state.nodes.get(&node).is_some_and(|node| !node.silent.contains(&Role::Heart))
 }
 
 /// Chooses a node whose disk has room: one that is reserved for builds, then the one with the application's cache, then
@@ -127,35 +103,19 @@ fn assign(new_plan: &PlanBuilder<'_>, job: &JobRecord) -> Option<Action> {
     // Older hearts cannot build without a source, as for the image of a managed server.
     let nodes = state.builder_nodes(&version.spec).filter(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
-        application.serves.is_none()
-            || report.is_some_and(|heart| heart.report.protocol.supports(Feature::MongoDb))
+        application.serves.is_none() || report.is_some_and(|heart| heart.report.protocol.supports(Feature::MongoDb))
     });
     let node = nodes.max_by_key(|node| {
         let report = new_plan.reports.hearts.get(&node.node.id);
-        let has_space =
-            report.is_none_or(|report| report.report.load.has_space_for(version.source.size, 1));
+        let has_space = report.is_none_or(|report| report.report.load.has_space_for(version.source.size, 1));
         let rank = (node.builds.len(), node.instances.len(), node.node.id);
         let has_cache = application.last_builder == Some(node.node.id);
-        (
-            has_space,
-            node.node.description.builds.is_reserved,
-            has_cache,
-            Reverse(rank),
-        )
+        (has_space, node.node.description.builds.is_reserved, has_cache, Reverse(rank))
     })?;
-    Some(Action::AssignBuild {
-        job: job.job.id,
-        node: node.node.id,
-        instead_of: job.builder,
-    })
+    Some(Action::AssignBuild { job: job.job.id, node: node.node.id, instead_of: job.builder })
 }
 
-pub(super) fn outcome(
-    new_plan: &PlanBuilder<'_>,
-    job: JobId,
-    node: NodeId,
-    is_release: bool,
-) -> Option<Action> {
+pub(super) fn outcome(new_plan: &PlanBuilder<'_>, job: JobId, node: NodeId, is_release: bool) -> Option<Action> {
     let report = &new_plan.reports.hearts.get(&node)?.report;
     let mut builds = report.builds.iter();
     let build = builds.find(|build| build.job == job && build.is_release == is_release)?;
@@ -164,21 +124,14 @@ pub(super) fn outcome(
     }
     match &build.state {
         BuildState::Running => None,
-        BuildState::Succeeded { package } => {
-            new_plan
-                .state
-                .has_package(&package.digest)
-                .then(|| Action::FinishBuild {
-                    job,
-                    node,
-                    package: package.clone(),
-                })
-        }
-        BuildState::Failed { failure } => Some(Action::FailBuild {
+        BuildState::Succeeded { package } => new_plan.state.has_package(&package.digest).then(|| Action::FinishBuild {
             job,
             node,
-            failure: truncated(new_plan.state, failure),
+            package: package.clone(),
         }),
+        BuildState::Failed { failure } => {
+            Some(Action::FailBuild { job, node, failure: truncated(new_plan.state, failure) })
+        }
     }
 }
 
@@ -209,12 +162,7 @@ impl Transition<'_> {
         instead_of: Option<NodeId>,
     ) -> Result<(), Rejection> {
         self.check_building(id, instead_of)?;
-        if !self
-            .state
-            .nodes
-            .get(&node)
-            .is_some_and(|node| node.takes_work())
-        {
+        if !self.state.nodes.get(&node).is_some_and(|node| node.takes_work()) {
             return Err(stale(format!("node {node} cannot build")));
         }
         self.release_builder(id);
@@ -237,10 +185,7 @@ impl Transition<'_> {
     ) -> Result<(), Rejection> {
         self.check_building(id, Some(node))?;
         let Some(package) = self.state.package(&package.digest) else {
-            return Err(stale(format!(
-                "package {} is not in the store",
-                package.digest
-            )));
+            return Err(stale(format!("package {} is not in the store", package.digest)));
         };
         let Some((application, number)) = self.target_of(id) else {
             return Err(stale(format!("there is no job {id}")));
@@ -270,12 +215,7 @@ impl Transition<'_> {
     }
 
     /// Fails a job because its build failed.
-    pub(crate) fn fail_build(
-        &mut self,
-        id: JobId,
-        node: NodeId,
-        failure: &Failure,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn fail_build(&mut self, id: JobId, node: NodeId, failure: &Failure) -> Result<(), Rejection> {
         self.check_building(id, Some(node))?;
         let name = self.state.node_name(node);
         let (step, subject) = match self.step_of(id) {
@@ -283,10 +223,7 @@ impl Transition<'_> {
             Some(StepName::Run) => (StepName::Run, "the command"),
             _ => (StepName::Prepare, "the build"),
         };
-        let message = format!(
-            "{subject} on node {node} ({name}) failed: {}",
-            failure.message
-        );
+        let message = format!("{subject} on node {node} ({name}) failed: {}", failure.message);
         let failure = job_failure(step, failure, &message, None);
         if step == StepName::Run {
             self.end_run(id, JobState::Failed, Some(failure));
@@ -296,11 +233,7 @@ impl Transition<'_> {
         Ok(())
     }
 
-    pub(crate) fn check_building(
-        &self,
-        id: JobId,
-        builder: Option<NodeId>,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn check_building(&self, id: JobId, builder: Option<NodeId>) -> Result<(), Rejection> {
         let Some(record) = self.state.jobs.get(&id) else {
             return Err(stale(format!("there is no job {id}")));
         };

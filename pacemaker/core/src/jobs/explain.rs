@@ -29,10 +29,7 @@ impl State {
         if let Some(failure) = &job.failure {
             lines.push(failure.message.clone());
             lines.extend(self.describe_output(job, failure));
-            lines.push(format!(
-                "{}; fix the cause, and try again",
-                job.describe_leftovers()
-            ));
+            lines.push(format!("{}; fix the cause, and try again", job.describe_leftovers()));
         } else if !job.state.is_final() {
             lines.extend(self.waits_of_job(record, reports));
         }
@@ -44,12 +41,12 @@ impl State {
     }
 
     pub(crate) fn last_failure(&self, application: &Application) -> Vec<String> {
-        let last = self.jobs.values().rev().find(|record| {
-            record.job.application == application.id && !record.job.kind.is_about_data()
-        });
-        let Some((record, failure)) =
-            last.and_then(|record| Some((record, record.job.failure.as_ref()?)))
-        else {
+        let last = self
+            .jobs
+            .values()
+            .rev()
+            .find(|record| record.job.application == application.id && !record.job.kind.is_about_data());
+        let Some((record, failure)) = last.and_then(|record| Some((record, record.job.failure.as_ref()?))) else {
             return Vec::new();
         };
         let mut lines = vec![format!(
@@ -67,10 +64,9 @@ impl State {
     fn describe_output(&self, job: &Job, failure: &JobFailure) -> Vec<String> {
         let mut lines: Vec<String> = quoted(&failure.output_tail).collect();
         let command = match failure.instance {
-            Some(instance) if self.log_node(instance).is_some() => Some(format!(
-                "`pm logs {} --instance {instance}`",
-                self.typed(job.application)
-            )),
+            Some(instance) if self.log_node(instance).is_some() => {
+                Some(format!("`pm logs {} --instance {instance}`", self.typed(job.application)))
+            }
             None if matches!(failure.step, StepName::Prepare | StepName::Release) => {
                 Some(format!("`pm job follow {}`", job.id))
             }
@@ -97,22 +93,11 @@ impl State {
         if let Some(progress) = self.progress_of(record.job.id) {
             return vec![progress];
         }
-        if let Some(parts) = self
-            .awaited_parts(record.job.id)
-            .filter(|parts| !parts.is_empty())
-        {
+        if let Some(parts) = self.awaited_parts(record.job.id).filter(|parts| !parts.is_empty()) {
             let parts = parts.iter().filter_map(|id| self.jobs.get(id));
-            let lines = parts.map(|part| {
-                [
-                    vec![self.job_sentence(part)],
-                    self.waits_of_job(part, reports),
-                ]
-            });
+            let lines = parts.map(|part| [vec![self.job_sentence(part)], self.waits_of_job(part, reports)]);
             return lines.flatten().flatten().collect();
-        } else if let Some((_, work)) = self
-            .rebalancing_job()
-            .filter(|(job, _)| *job == record.job.id)
-        {
+        } else if let Some((_, work)) = self.rebalancing_job().filter(|(job, _)| *job == record.job.id) {
             let moving = work.moving.iter().map(|moving| {
                 format!(
                     "instance {0} is moving to node {1}: `pm why instance:{0}` says more",
@@ -121,10 +106,7 @@ impl State {
             });
             return moving.collect();
         } else if record.job.kind == JobKind::Restore {
-            return vec![
-                "other work on its data, and the requests to its other releases, must end first"
-                    .to_owned(),
-            ];
+            return vec!["other work on its data, and the requests to its other releases, must end first".to_owned()];
         }
         let waits = || {
             let context = StepContext::of(self, record)?;
@@ -134,11 +116,7 @@ impl State {
     }
 
     /// Instances of a version that are not running yet.
-    pub(crate) fn waits_for_instances(
-        &self,
-        version: &Version,
-        reports: &NodeReports,
-    ) -> Vec<String> {
+    pub(crate) fn waits_for_instances(&self, version: &Version, reports: &NodeReports) -> Vec<String> {
         self.instances_of(version)
             .filter(|instance| instance.assigned)
             .filter(|instance| instance.seen.state != InstanceState::Running)
@@ -147,19 +125,15 @@ impl State {
     }
 
     /// Routers that have not acknowledged a table.
-    pub(crate) fn waits_for_routers(
-        &self,
-        generation: Generation,
-        reports: &NodeReports,
-    ) -> Vec<String> {
+    pub(crate) fn waits_for_routers(&self, generation: Generation, reports: &NodeReports) -> Vec<String> {
         let needed = generation.min(self.routes_generation);
         self.live_routers()
             .filter_map(|router| {
                 let name = self.describe_node(router.node.id);
                 match reports.routers.get(&router.node.id) {
-                    None => Some(format!(
-                        "waiting for the router of {name}, which has not reported to this leader yet"
-                    )),
+                    None => {
+                        Some(format!("waiting for the router of {name}, which has not reported to this leader yet"))
+                    }
                     Some(report) if report.report.routes < needed => Some(format!(
                         "waiting for the router of {name} to acknowledge routing table {needed}: it uses {}",
                         report.report.routes
@@ -181,10 +155,7 @@ impl State {
         self.live_routers()
             .filter_map(|router| {
                 let report = &reports.routers.get(&router.node.id)?.report;
-                let count: u64 = instances
-                    .iter()
-                    .filter_map(|instance| report.in_flight.get(instance))
-                    .sum();
+                let count: u64 = instances.iter().filter_map(|instance| report.in_flight.get(instance)).sum();
                 (count > 0).then(|| {
                     format!(
                         "waiting for {count} requests in flight through the router of {}, until {until} at most",
@@ -201,11 +172,7 @@ fn describe_job(job: &Job, owner: &str) -> String {
     let kind = match job.point {
         _ if job.application == CLUSTER => "rebalancing".to_owned(),
         Some(point) => format!("return to point {point}{owner}"),
-        None => format!(
-            "{} of release {}{owner}",
-            describe_kind(job.kind),
-            job.version_number
-        ),
+        None => format!("{} of release {}{owner}", describe_kind(job.kind), job.version_number),
     };
     format!("job {} ({kind})", job.id)
 }

@@ -42,9 +42,7 @@ impl Transition<'_> {
             "instance {} of type `{}` on node {} ({node}) failed: {}",
             instance.id, instance.instance_type, instance.node, failure.message
         );
-        let step = self
-            .step_of(job)
-            .map_or(StepName::Start, |step| failed_step(failure.code, step));
+        let step = self.step_of(job).map_or(StepName::Start, |step| failed_step(failure.code, step));
         self.pass_steps_before(job, step);
         let failure = job_failure(step, failure, &message, Some(instance.id));
         self.end_and_undo(job, Some(failure));
@@ -55,8 +53,7 @@ impl Transition<'_> {
         let application = self.state.applications.get(&instance.application)?;
         let record = self.state.running_job(application)?;
         let is_bringing_up = record.job.version_number == instance.version
-            && (application.current != Some(instance.version)
-                || self.state.is_abortable_when_current(record))
+            && (application.current != Some(instance.version) || self.state.is_abortable_when_current(record))
             && record.step()? < StepName::Drain;
         is_bringing_up.then_some(record.job.id)
     }
@@ -74,10 +71,9 @@ fn failed_step(code: FailureCode, step: StepName) -> StepName {
         | FailureCode::StartupFailed
         | FailureCode::Unsupported => StepName::Register,
         FailureCode::LaunchFailed | FailureCode::NoPort | FailureCode::PortTaken => StepName::Start,
-        FailureCode::Exited
-        | FailureCode::NotListening
-        | FailureCode::Unhealthy
-        | FailureCode::Aborted => StepName::Healthy,
+        FailureCode::Exited | FailureCode::NotListening | FailureCode::Unhealthy | FailureCode::Aborted => {
+            StepName::Healthy
+        }
     };
     reached.max(step)
 }

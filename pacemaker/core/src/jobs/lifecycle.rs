@@ -14,12 +14,7 @@ use crate::transition::Transition;
 
 impl Transition<'_> {
     /// Creates a running job. Its steps are settled when the command is.
-    pub(crate) fn begin_job(
-        &mut self,
-        kind: JobKind,
-        target: VersionTarget,
-        steps: &[StepName],
-    ) -> Outcome {
+    pub(crate) fn begin_job(&mut self, kind: JobKind, target: VersionTarget, steps: &[StepName]) -> Outcome {
         let outcome = self.add_job(kind, target, steps);
         if let Outcome::Job { job, .. } = outcome
             && let Some(application) = self.application(target.application)
@@ -30,12 +25,7 @@ impl Transition<'_> {
     }
 
     /// Records a job that runs from now on.
-    pub(crate) fn add_job(
-        &mut self,
-        kind: JobKind,
-        target: VersionTarget,
-        steps: &[StepName],
-    ) -> Outcome {
+    pub(crate) fn add_job(&mut self, kind: JobKind, target: VersionTarget, steps: &[StepName]) -> Outcome {
         let created = self.now();
         let counter = &mut self.state.counters.job;
         *counter = counter.saturating_add(1);
@@ -78,20 +68,13 @@ impl Transition<'_> {
         };
         self.state.jobs.insert(id, record);
         self.prune_jobs(target.application);
-        Outcome::Job {
-            job: id,
-            application: target.application,
-            version: target.version,
-        }
+        Outcome::Job { job: id, application: target.application, version: target.version }
     }
 
     /// Makes a job concern another release of its application.
     pub(crate) fn retarget(&mut self, id: JobId, number: VersionNumber) {
-        let application = self
-            .target_of(id)
-            .and_then(|(application, _)| self.state.applications.get(&application));
-        let version =
-            application.and_then(|application| Some(application.versions.get(&number)?.id));
+        let application = self.target_of(id).and_then(|(application, _)| self.state.applications.get(&application));
+        let version = application.and_then(|application| Some(application.versions.get(&number)?.id));
         if let Some((version, record)) = version.zip(self.job(id)) {
             (record.job.version, record.job.version_number) = (version, number);
         }
@@ -139,11 +122,8 @@ impl Transition<'_> {
         let (application, number) = (job.application, job.version_number);
         if let Some(version) = self.version(application, number) {
             version.goal = goal;
-            version.state = if state == VersionState::New && version.package.is_some() {
-                VersionState::Prepared
-            } else {
-                state
-            };
+            version.state =
+                if state == VersionState::New && version.package.is_some() { VersionState::Prepared } else { state };
         }
         if let Some(application) = self.application(application) {
             application.job = None;
@@ -157,11 +137,7 @@ impl Transition<'_> {
             }
         }
         // A release that could not be started or promoted must not keep its visitors.
-        let canary = self
-            .state
-            .applications
-            .get(&application)
-            .and_then(|application| application.rules.trial);
+        let canary = self.state.applications.get(&application).and_then(|application| application.rules.trial);
         if canary.is_some_and(|canary| canary.version == number) {
             self.end_canary(application);
         }
@@ -173,12 +149,8 @@ impl Transition<'_> {
         let Some(record) = self.job(id) else {
             return;
         };
-        for earlier in record
-            .job
-            .steps
-            .iter_mut()
-            .take_while(|earlier| earlier.name != step)
-            .filter(|earlier| earlier.name < step)
+        for earlier in
+            record.job.steps.iter_mut().take_while(|earlier| earlier.name != step).filter(|earlier| earlier.name < step)
         {
             if earlier.state != JobState::Succeeded {
                 earlier.state = JobState::Succeeded;
@@ -228,14 +200,8 @@ impl Transition<'_> {
             self.state.jobs.remove(&id);
         }
         let excess = self.state.jobs.len().saturating_sub(JOBS_MAX);
-        let oldest: Vec<JobId> = self
-            .state
-            .jobs
-            .values()
-            .filter(finished)
-            .map(|record| record.job.id)
-            .take(excess)
-            .collect();
+        let oldest: Vec<JobId> =
+            self.state.jobs.values().filter(finished).map(|record| record.job.id).take(excess).collect();
         for id in oldest {
             self.state.jobs.remove(&id);
         }
@@ -243,12 +209,7 @@ impl Transition<'_> {
 }
 
 pub(crate) fn waiting_step(name: StepName) -> Step {
-    Step {
-        name,
-        state: JobState::Waiting,
-        started: None,
-        ended: None,
-    }
+    Step { name, state: JobState::Waiting, started: None, ended: None }
 }
 
 impl State {

@@ -60,10 +60,7 @@ impl LogCommand for StartRun {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let VersionTarget {
-            application: id,
-            version,
-        } = self.target;
+        let VersionTarget { application: id, version } = self.target;
         let application = change.state.find_application(id)?;
         application.check_not_managed()?;
         // The clients that copy the data have no author.
@@ -71,25 +68,16 @@ impl LogCommand for StartRun {
             && stopped >= Stopped::Publishing
             && change.by.is_some()
         {
-            return Err(RejectionCode::VersionState.with(format!(
-                "`{}` is {}",
-                application.name,
-                stopped.describe()
-            )));
+            return Err(RejectionCode::VersionState.with(format!("`{}` is {}", application.name, stopped.describe())));
         }
         // The clients that copy the data have no author.
         if application.is_updating() && change.by.is_some() {
-            let reason = format!(
-                "`{}` is being updated: try again in a moment",
-                application.name
-            );
+            let reason = format!("`{}` is being updated: try again in a moment", application.name);
             return Err(RejectionCode::Busy.with(reason));
         }
         if application.has_holding_order() {
-            let reason = format!(
-                "the files of `{}` are being replaced or moved: try again in a moment",
-                application.name
-            );
+            let reason =
+                format!("the files of `{}` are being replaced or moved: try again in a moment", application.name);
             return Err(RejectionCode::Busy.with(reason));
         }
         if application.runs.len() >= RUNS_PER_APPLICATION_MAX {
@@ -104,8 +92,7 @@ impl LogCommand for StartRun {
         let exists = application.versions.contains_key(&version)
             && job.is_none_or(|job| job.job.kind != JobKind::Delete)
             && node.is_some_and(|node| {
-                node.takes_instances()
-                    || change.state.supports(Feature::CommandsDuringDrains) && node.takes_commands()
+                node.takes_instances() || change.state.supports(Feature::CommandsDuringDrains) && node.takes_commands()
             });
         if !exists {
             return Err(RejectionCode::NotOffered
@@ -132,17 +119,12 @@ pub(crate) fn plan_runs(new_plan: &PlanBuilder<'_>, application: &Application) -
         };
         match is_gone {
             None => outcome(new_plan, *job, node, false),
-            Some(reason) => Some(Action::FailBuild {
-                job: *job,
-                node,
-                failure: failed(reason),
-            }),
+            Some(reason) => Some(Action::FailBuild { job: *job, node, failure: failed(reason) }),
         }
     })
 }
 
-const LOST: &str =
-    "the node was lost while it ran; it may have done anything, and is not run again by itself";
+const LOST: &str = "the node was lost while it ran; it may have done anything, and is not run again by itself";
 
 fn failed(reason: &str) -> Failure {
     Failure::new(FailureCode::Exited, reason)
@@ -164,11 +146,7 @@ impl State {
         let run = record.run.as_ref()?;
         let spec: &InstanceTypeSpec = version.instance_type(&run.instance_type)?;
         let environment = self.for_command(application, version).environment_of(spec);
-        let of = TypeRef {
-            application,
-            version,
-            spec,
-        };
+        let of = TypeRef { application, version, spec };
         let command = run.command.as_ref();
         Some(AssignedBuild {
             scripts: spec.startup.clone(),
@@ -197,11 +175,7 @@ impl Transition<'_> {
     /// Starts the step of a job that has only one.
     pub(crate) fn start_steps(&mut self, id: JobId) {
         let now = self.now();
-        for step in self
-            .job(id)
-            .into_iter()
-            .flat_map(|record| &mut record.job.steps)
-        {
+        for step in self.job(id).into_iter().flat_map(|record| &mut record.job.steps) {
             step.state = JobState::Running;
             step.started = Some(now);
         }
@@ -211,10 +185,7 @@ impl Transition<'_> {
         self.start_steps(id);
         if let Some(record) = self.job(id) {
             record.builder = Some(command.node);
-            record.run = Some(Run {
-                instance_type: command.instance_type.clone(),
-                command: command.command.clone(),
-            });
+            record.run = Some(Run { instance_type: command.instance_type.clone(), command: command.command.clone() });
         }
         if let Some(node) = self.node(command.node) {
             node.builds.insert(id);

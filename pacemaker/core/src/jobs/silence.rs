@@ -21,11 +21,7 @@ pub(super) fn are_commands_lost(new_plan: &PlanBuilder<'_>, node: NodeId) -> boo
 }
 
 /// The times at which an application's commands will count as lost, unless their nodes report again.
-pub(crate) fn command_deadlines(
-    state: &State,
-    application: &Application,
-    elected: Timestamp,
-) -> Vec<Timestamp> {
+pub(crate) fn command_deadlines(state: &State, application: &Application, elected: Timestamp) -> Vec<Timestamp> {
     application
         .runs
         .iter()

@@ -80,14 +80,7 @@ fn step_logic(kind: JobKind, step: StepName) -> &'static dyn StepLogic {
         (StepName::BackUp, JobKind::Deploy) => &services::BackUpFirst,
         (StepName::Run, _) => &run::Run,
         (StepName::Observe, _) => &switch::Observe,
-        (
-            StepName::Source
-            | StepName::Manifest
-            | StepName::Package
-            | StepName::BackUp
-            | StepName::Move,
-            _,
-        ) => &NoOpStep,
+        (StepName::Source | StepName::Manifest | StepName::Package | StepName::BackUp | StepName::Move, _) => &NoOpStep,
     }
 }
 
@@ -105,20 +98,11 @@ impl StepLogic for NoOpStep {
 }
 
 /// From a package to running instances.
-pub(crate) const STARTING_STEPS: [StepName; 4] = [
-    StepName::Place,
-    StepName::Register,
-    StepName::Start,
-    StepName::Healthy,
-];
+pub(crate) const STARTING_STEPS: [StepName; 4] =
+    [StepName::Place, StepName::Register, StepName::Start, StepName::Healthy];
 
 /// From running instances to a current version.
-const PROMOTING_STEPS: [StepName; 4] = [
-    StepName::Route,
-    StepName::Promote,
-    StepName::Drain,
-    StepName::Retire,
-];
+const PROMOTING_STEPS: [StepName; 4] = [StepName::Route, StepName::Promote, StepName::Drain, StepName::Retire];
 
 /// From a package to a current version.
 pub(crate) fn switching_steps() -> Vec<StepName> {
@@ -126,11 +110,7 @@ pub(crate) fn switching_steps() -> Vec<StepName> {
 }
 
 /// The steps of a deployment.
-pub(crate) fn steps_of_deployment(
-    spec: &VersionSpec,
-    promote: bool,
-    protocol: ProtocolVersion,
-) -> Vec<StepName> {
+pub(crate) fn steps_of_deployment(spec: &VersionSpec, promote: bool, protocol: ProtocolVersion) -> Vec<StepName> {
     let has_idle_steps = !protocol.supports(Feature::ShortJobs);
     let mut steps = Vec::new();
     if has_idle_steps {
@@ -157,11 +137,7 @@ pub(crate) fn steps_of_deployment(
 }
 
 /// The steps that start a version. Its services come first if an aborted deployment did not create them.
-pub(crate) fn with_services(
-    version: &Version,
-    protocol: ProtocolVersion,
-    steps: &[StepName],
-) -> Vec<StepName> {
+pub(crate) fn with_services(version: &Version, protocol: ProtocolVersion, steps: &[StepName]) -> Vec<StepName> {
     let needs_services = protocol.supports(Feature::Services)
         && version.state != VersionState::Running
         && version.credentials.is_none()
@@ -195,12 +171,7 @@ impl<'a> StepContext<'a> {
     pub(crate) fn of(state: &'a State, record: &'a JobRecord) -> Option<Self> {
         let application = state.applications.get(&record.job.application)?;
         let version = application.versions.get(&record.job.version_number)?;
-        Some(Self {
-            state,
-            application,
-            version,
-            record,
-        })
+        Some(Self { state, application, version, record })
     }
 
     /// The meaning of the current step.
@@ -226,10 +197,7 @@ pub(crate) fn plan_step(new_plan: &PlanBuilder<'_>, application: &Application) -
     let is_due = new_plan.is_acknowledged(switch.generation)
         && step.may_complete(&context)
         && step.is_confirmed(&context, new_plan);
-    is_due.then_some(Action::CompleteStep {
-        job: context.record.job.id,
-        step: context.record.step()?,
-    })
+    is_due.then_some(Action::CompleteStep { job: context.record.job.id, step: context.record.step()? })
 }
 
 impl Transition<'_> {
@@ -251,9 +219,7 @@ impl Transition<'_> {
             self.begin_step(job, name);
             self.advance_update(id);
             self.hand_over(id);
-            let context = self
-                .job_of(id)
-                .and_then(|job| StepContext::of(self.state, job));
+            let context = self.job_of(id).and_then(|job| StepContext::of(self.state, job));
             if !context.is_some_and(|context| step.is_met(&context)) {
                 break;
             }
@@ -350,10 +316,8 @@ mod tests {
             env: BTreeMap::new(),
             is_clean: false,
         });
-        spec.services = vec![ServiceSpec::new(
-            ServiceName::parse("db").unwrap(),
-            PluginName::parse("example.database").unwrap(),
-        )];
+        spec.services =
+            vec![ServiceSpec::new(ServiceName::parse("db").unwrap(), PluginName::parse("example.database").unwrap())];
         let full = steps_of_deployment(&spec, true, ProtocolVersion::CURRENT);
         assert!(full.starts_with(&[StepName::Services, StepName::Prepare]));
         assert!(full.ends_with(&[StepName::Retire]) && full.is_sorted());

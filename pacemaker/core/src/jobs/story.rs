@@ -67,24 +67,12 @@ impl State {
         let typed = self.typed(job.application);
         let Some(failure) = &job.failure else {
             let has_backup = job.state == JobState::Succeeded && job.is_safe_update();
-            let show = || {
-                step(
-                    format!("pm service show {typed}"),
-                    "lists the backup from before the update",
-                )
-            };
+            let show = || step(format!("pm service show {typed}"), "lists the backup from before the update");
             return Vec::from_iter(has_backup.then(show));
         };
         let mut gone = application.iter().flat_map(|application| &application.gone);
-        let with_log = failure
-            .instance
-            .filter(|id| self.instances.contains_key(id) || gone.any(|gone| gone.id == *id));
-        let log = with_log.map(|id| {
-            step(
-                format!("pm logs {typed} --instance {id}"),
-                "shows its whole output",
-            )
-        });
+        let with_log = failure.instance.filter(|id| self.instances.contains_key(id) || gone.any(|gone| gone.id == *id));
+        let log = with_log.map(|id| step(format!("pm logs {typed} --instance {id}"), "shows its whole output"));
         let why = step(format!("pm why job:{}", job.id), "explains the failure");
         let retry = self.retry_steps(job).into_iter().flatten();
         log.into_iter().chain([why]).chain(retry).collect()
@@ -159,10 +147,7 @@ impl LogCommand for SetFindings {
             .findings
             .iter()
             .take(SET_FINDINGS_MAX)
-            .map(|item| PlanItem {
-                kind: item.kind,
-                ..PlanItem::notice(truncate_message(&item.text))
-            });
+            .map(|item| PlanItem { kind: item.kind, ..PlanItem::notice(truncate_message(&item.text)) });
         let record = change.job(self.job).ok_or_else(missing)?;
         record.story.get_or_insert_default().findings = findings.collect();
         Ok(Outcome::Done)

@@ -41,9 +41,8 @@ impl LogCommand for SetPublicAddresses {
         addresses.sort();
         addresses.dedup_by_key(|address| address.is_ipv4());
         if addresses.len() < self.addresses.len() || addresses.iter().any(IpAddr::is_unspecified) {
-            return Err(RejectionCode::Invalid.with(
-                "name at most one address of IPv4 and one of IPv6, other than 0.0.0.0 and ::",
-            ));
+            return Err(RejectionCode::Invalid
+                .with("name at most one address of IPv4 and one of IPv6, other than 0.0.0.0 and ::"));
         }
         if let Some(record) = change.node(self.node) {
             record.node.public_addresses = addresses;

@@ -61,18 +61,14 @@ impl LogCommand for DescribeNode {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            node: id,
-            description,
-        } = self;
+        let Self { node: id, description } = self;
         check_description(description)?;
         let Some(node) = change.state.nodes.get(id) else {
             return Err(unknown(*id));
         };
         if node.node.description.key != description.key {
-            return Err(RejectionCode::Invalid.with(format!(
-                "node {id} joined with another key, and a node cannot change its key"
-            )));
+            return Err(RejectionCode::Invalid
+                .with(format!("node {id} joined with another key, and a node cannot change its key")));
         }
         change.update_node(*id, description)
     }
@@ -80,16 +76,8 @@ impl LogCommand for DescribeNode {
 
 impl Transition<'_> {
     /// Updates the description of a known node, within its granted roles.
-    pub(crate) fn update_node(
-        &mut self,
-        id: NodeId,
-        description: &NodeDescription,
-    ) -> Result<Outcome, Rejection> {
-        let granted = self
-            .state
-            .nodes
-            .get(&id)
-            .and_then(|node| node.granted.as_ref());
+    pub(crate) fn update_node(&mut self, id: NodeId, description: &NodeDescription) -> Result<Outcome, Rejection> {
+        let granted = self.state.nodes.get(&id).and_then(|node| node.granted.as_ref());
         if let Some(granted) = granted {
             check_granted(granted, &description.roles)?;
         }
@@ -98,17 +86,11 @@ impl Transition<'_> {
                 self.mark_lost(instance);
             }
         }
-        let known = self
-            .state
-            .node(id)
-            .map(|node| node.description.peer_addresses());
+        let known = self.state.node(id).map(|node| node.description.peer_addresses());
         if known != Some(description.peer_addresses()) {
             self.renew_firewalls();
         }
-        let is_changed = self
-            .state
-            .node(id)
-            .is_some_and(|node| node.description != *description);
+        let is_changed = self.state.node(id).is_some_and(|node| node.description != *description);
         let now = self.now();
         for application in self.applications_on(id) {
             // The node's new address is also that of its backends.
@@ -117,11 +99,8 @@ impl Transition<'_> {
         if let Some(node) = self.node(id) {
             // A public address that was also the one for peers moves with the machine.
             let (old, new) = (node.node.description.address, description.address);
-            for address in node
-                .node
-                .public_addresses
-                .iter_mut()
-                .filter(|one| **one == old && is_private(old) == is_private(new))
+            for address in
+                node.node.public_addresses.iter_mut().filter(|one| **one == old && is_private(old) == is_private(new))
             {
                 *address = new;
             }
@@ -153,12 +132,7 @@ impl Transition<'_> {
         let id = NodeId(*counter);
         let record = NodeRecord {
             silent_since: None,
-            node: Node {
-                id,
-                description: description.clone(),
-                state: NodeState::Active,
-                public_addresses: Vec::new(),
-            },
+            node: Node { id, description: description.clone(), state: NodeState::Active, public_addresses: Vec::new() },
             registered: self.now(),
             silent: BTreeSet::new(),
             assignment_generation: Generation(0),
@@ -220,18 +194,14 @@ pub(crate) fn check_description(description: &NodeDescription) -> Result<(), Rej
     let size = serde_json::to_vec(description).map_or(usize::MAX, |bytes| bytes.len());
     if size > NODE_DESCRIPTION_MAX_BYTES {
         return Err(RejectionCode::LimitExceeded.with(format!(
-                "a node's description has {size} bytes of JSON, and the limit is {NODE_DESCRIPTION_MAX_BYTES}"
-            ),
-        ));
+            "a node's description has {size} bytes of JSON, and the limit is {NODE_DESCRIPTION_MAX_BYTES}"
+        )));
     }
     Ok(())
 }
 
 /// Refuses roles that a node's join token did not grant.
-pub(crate) fn check_granted(
-    granted: &BTreeSet<Role>,
-    roles: &BTreeSet<Role>,
-) -> Result<(), Rejection> {
+pub(crate) fn check_granted(granted: &BTreeSet<Role>, roles: &BTreeSet<Role>) -> Result<(), Rejection> {
     if roles.is_subset(granted) {
         return Ok(());
     }
@@ -240,11 +210,10 @@ pub(crate) fn check_granted(
         names.join(", ")
     };
     Err(RejectionCode::TokenRefused.with(format!(
-            "the join token grants the roles {}, not {}: start the agent with fewer roles, or create a token for these",
-            describe(granted),
-            describe(roles)
-        ),
-    ))
+        "the join token grants the roles {}, not {}: start the agent with fewer roles, or create a token for these",
+        describe(granted),
+        describe(roles)
+    )))
 }
 
 fn describe_role(role: Role) -> &'static str {

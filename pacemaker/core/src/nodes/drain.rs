@@ -134,26 +134,17 @@ impl State {
         let name = &node.node.description.name;
         let busy = |reason: String| Err(RejectionCode::Busy.with(reason));
         let instances = || self.instances_of_node(node);
-        let live = instances()
-            .filter(|instance| instance.seen.state != InstanceState::Lost)
-            .count();
+        let live = instances().filter(|instance| instance.seen.state != InstanceState::Lost).count();
         if live > 0 {
             let data = self.only_copies(id);
             let command = data.first().and_then(|data| self.command_to_move(data));
             let advice = command.map_or_else(
                 || format!("drain it first (`pm node drain {id}`), and wait until it is empty"),
-                |command| {
-                    format!("move its data to another machine first, beginning with {command}")
-                },
+                |command| format!("move its data to another machine first, beginning with {command}"),
             );
-            return busy(format!(
-                "node {id} ({name}) still has {live} instances: {advice}"
-            ));
+            return busy(format!("node {id} ({name}) still has {live} instances: {advice}"));
         }
-        let awaits_rescue = self
-            .applications
-            .values()
-            .find(|owner| owner.file_standby.former.contains_key(&id));
+        let awaits_rescue = self.applications.values().find(|owner| owner.file_standby.former.contains_key(&id));
         if let Some(owner) = awaits_rescue
             && !self.is_silent(id)
             && self.supports(Feature::SetAsideCopies)
@@ -165,8 +156,7 @@ impl State {
         }
         let mut jobs = node.builds.iter().filter_map(|job| self.jobs.get(job));
         let is_silent = node.silent.contains(&Role::Heart);
-        let runs_once =
-            |job: &&JobRecord| matches!(job.step(), Some(StepName::Release | StepName::Run));
+        let runs_once = |job: &&JobRecord| matches!(job.step(), Some(StepName::Release | StepName::Run));
         if let Some(job) = jobs.find(runs_once).filter(|_| !is_silent) {
             return busy(format!(
                 "node {id} ({name}) runs commands of job {}: wait until they have finished",
@@ -193,11 +183,7 @@ impl State {
 }
 
 impl Transition<'_> {
-    pub(super) fn set_draining(
-        &mut self,
-        id: NodeId,
-        is_draining: bool,
-    ) -> Result<Outcome, Rejection> {
+    pub(super) fn set_draining(&mut self, id: NodeId, is_draining: bool) -> Result<Outcome, Rejection> {
         for application in self.applications_on(id) {
             self.application(application);
         }

@@ -50,16 +50,11 @@ impl State {
             )
         } else if self.is_being_emptied(node) && self.is_moving_data_from(node) {
             let command = self.move_command(application)?;
-            format!(
-                "the drain moves it as {command} would, and `pm job list` shows whether that has failed"
-            )
+            format!("the drain moves it as {command} would, and `pm job list` shows whether that has failed")
         } else {
             format!("{} moves it", self.move_command(application)?)
         };
-        Some(format!(
-            "its data is on {}, so it runs only there: {advice}",
-            self.describe_node(node)
-        ))
+        Some(format!("its data is on {}, so it runs only there: {advice}", self.describe_node(node)))
     }
 
     /// What will happen to the instances on nodes that are being drained, while this many instances have no node.
@@ -77,11 +72,7 @@ impl State {
                 node.is_some_and(|node| node.is_draining && !node.silent.contains(&Role::Heart))
             })
             .map(|instance| {
-                format!(
-                    "instance {} is on {}, which is being drained",
-                    instance.id,
-                    self.describe_node(instance.node)
-                )
+                format!("instance {} is on {}, which is being drained", instance.id, self.describe_node(instance.node))
             })
             .collect();
         if on_draining.is_empty() {
@@ -90,19 +81,13 @@ impl State {
         let failing: Vec<NodeId> = self.failing_nodes(version, spec).collect();
         let mut lines = on_draining;
         if application.wanted_standby().is_some() {
-            lines.push(
-                "it will be stopped when both servers of the database are on other nodes"
-                    .to_owned(),
-            );
+            lines.push("it will be stopped when both servers of the database are on other nodes".to_owned());
         } else if self.has_feasible_node(spec, &failing) {
             lines.push("it will be stopped when its replacement on another node serves".to_owned());
         } else if let Some(files) = self.describe_files(application, spec) {
             lines.push(files);
         } else {
-            lines.push(format!(
-                "no other node can run `{}`, so it stays there: add a node, or undrain one",
-                spec.name
-            ));
+            lines.push(format!("no other node can run `{}`, so it stays there: add a node, or undrain one", spec.name));
             if missing == 0 {
                 lines.extend(self.describe_nodes(application, version, spec));
             }
@@ -126,16 +111,10 @@ fn verdict(node: &NodeRecord, spec: &InstanceTypeSpec, failing: &[NodeId]) -> St
         return "is silent".to_owned();
     }
     if node.lacks_isolation {
-        return format!(
-            "cannot isolate applications: it needs {}",
-            Capability::Isolation.needs()
-        );
+        return format!("cannot isolate applications: it needs {}", Capability::Isolation.needs());
     }
     if !offers(description, runtime) {
-        return format!(
-            "does not offer {} version {}",
-            runtime.plugin, runtime.version
-        );
+        return format!("does not offer {} version {}", runtime.plugin, runtime.version);
     }
     let placement = &spec.placement;
     if !has_files(description, placement) {

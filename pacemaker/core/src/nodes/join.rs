@@ -42,12 +42,7 @@ pub struct CreateJoinToken {
 
 impl LogCommand for CreateJoinToken {
     fn needs(&self) -> Option<Feature> {
-        let Self {
-            hash: _,
-            roles: _,
-            expires: _,
-            ttl,
-        } = self;
+        let Self { hash: _, roles: _, expires: _, ttl } = self;
         ttl.is_some().then_some(Feature::JoinTokenLifetime)
     }
 
@@ -57,9 +52,7 @@ impl LogCommand for CreateJoinToken {
 
     /// Returns the earlier outcome if the token already exists.
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            hash, roles, ttl, ..
-        } = self;
+        let Self { hash, roles, ttl, .. } = self;
         let now = change.now();
         let shown_expires = ttl.map(|_| self.expires);
         let expires = ttl.map_or(self.expires, |ttl| now.after(ttl));
@@ -70,19 +63,13 @@ impl LogCommand for CreateJoinToken {
         let Some(cluster) = &mut change.state.cluster else {
             return Ok(Outcome::Done);
         };
-        let grant = JoinGrant {
-            roles: roles.clone(),
-            expires,
-            shown_expires,
-            used_by: None,
-        };
+        let grant = JoinGrant { roles: roles.clone(), expires, shown_expires, used_by: None };
         match cluster.join_tokens.get(hash) {
             Some(known) if *known == grant => return Ok(Outcome::Done),
             // The request was repeated because its response was lost. The lifetime has already begun.
             Some(known) if ttl.is_some() && known.roles == *roles => return Ok(Outcome::Done),
             Some(_) => {
-                return Err(RejectionCode::Invalid
-                    .with("this join token already exists: use another secret"));
+                return Err(RejectionCode::Invalid.with("this join token already exists: use another secret"));
             }
             None => {}
         }
@@ -128,9 +115,7 @@ impl LogCommand for JoinNode {
             return if known == Some(node) {
                 change.update_node(node, description)
             } else {
-                Err(refused(
-                    "has already been used, and works for only one node",
-                ))
+                Err(refused("has already been used, and works for only one node"))
             };
         }
         if change.now() >= grant.expires {
@@ -174,12 +159,8 @@ impl Transition<'_> {
                 continue;
             }
             check_token(&record.hash, &record.roles, record.expires, self.now())?;
-            let grant = JoinGrant {
-                roles: record.roles.clone(),
-                expires: record.expires,
-                shown_expires: None,
-                used_by: None,
-            };
+            let grant =
+                JoinGrant { roles: record.roles.clone(), expires: record.expires, shown_expires: None, used_by: None };
             tokens.insert(record.hash.clone(), grant);
         }
         check_count(tokens.len())?;
@@ -191,23 +172,16 @@ fn is_kept(grant: &JoinGrant, now: Timestamp) -> bool {
     now < grant.expires.after(JOIN_TOKEN_KEPT)
 }
 
-fn check_token(
-    hash: &str,
-    roles: &BTreeSet<Role>,
-    expires: Timestamp,
-    now: Timestamp,
-) -> Result<(), Rejection> {
+fn check_token(hash: &str, roles: &BTreeSet<Role>, expires: Timestamp, now: Timestamp) -> Result<(), Rejection> {
     if hash.parse::<Digest>().is_err() {
-        return Err(RejectionCode::Invalid.with("a join token is identified by the SHA-256 of its secret, which has 64 hexadecimal digits",
-        ));
+        return Err(RejectionCode::Invalid
+            .with("a join token is identified by the SHA-256 of its secret, which has 64 hexadecimal digits"));
     }
     if roles.is_empty() {
         return Err(RejectionCode::Invalid.with("a join token must grant at least one role"));
     }
     if expires > now.after(JOIN_TOKEN_TTL_MAX) {
-        return Err(
-            RejectionCode::LimitExceeded.with("a join token can be valid for at most a week")
-        );
+        return Err(RejectionCode::LimitExceeded.with("a join token can be valid for at most a week"));
     }
     Ok(())
 }
@@ -215,17 +189,14 @@ fn check_token(
 fn check_count(count: usize) -> Result<(), Rejection> {
     if count > JOIN_TOKENS_MAX {
         return Err(RejectionCode::LimitExceeded.with(format!(
-                "the cluster has {JOIN_TOKENS_MAX} join tokens, which is the limit: wait until some expire"
-            ),
-        ));
+            "the cluster has {JOIN_TOKENS_MAX} join tokens, which is the limit: wait until some expire"
+        )));
     }
     Ok(())
 }
 
 fn refused(reason: &str) -> Rejection {
-    RejectionCode::TokenRefused.with(format!(
-        "the join token {reason}: create a new one with `pm cluster token`"
-    ))
+    RejectionCode::TokenRefused.with(format!("the join token {reason}: create a new one with `pm cluster token`"))
 }
 
 /// Keys are visible to users, so a key alone proves nothing.

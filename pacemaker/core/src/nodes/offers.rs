@@ -19,19 +19,13 @@ use crate::state::State;
 
 impl State {
     /// Nodes that could take a new instance of this type.
-    pub(crate) fn feasible_nodes(
-        &self,
-        spec: &InstanceTypeSpec,
-    ) -> impl Iterator<Item = &NodeRecord> {
-        self.nodes
-            .values()
-            .filter(|node| node.takes_instances() && suits(&node.node.description, spec))
+    pub(crate) fn feasible_nodes(&self, spec: &InstanceTypeSpec) -> impl Iterator<Item = &NodeRecord> {
+        self.nodes.values().filter(|node| node.takes_instances() && suits(&node.node.description, spec))
     }
 
     /// True if a node that is not in `except` could run a new instance of this type.
     pub(crate) fn has_feasible_node(&self, spec: &InstanceTypeSpec, except: &[NodeId]) -> bool {
-        self.feasible_nodes(spec)
-            .any(|node| !except.contains(&node.node.id))
+        self.feasible_nodes(spec).any(|node| !except.contains(&node.node.id))
     }
 
     /// The runtimes that a manifest may request: every version that a node offers.
@@ -50,54 +44,37 @@ impl State {
         }
         // `pm` concludes from this runtime which keys of a manifest the cluster accepts.
         nodes.retain(|(plugin, ..), _| *plugin != runtime::IMAGE || self.supports(Feature::Images));
-        nodes.retain(|(.., version), _| {
-            *version != Capability::Toolchains.version() || self.has_toolchains()
+        nodes.retain(|(.., version), _| *version != Capability::Toolchains.version() || self.has_toolchains());
+        let views = nodes.into_iter().map(|((plugin, _, version), nodes)| RuntimeView {
+            plugin: plugin.to_owned(),
+            version: version.to_owned(),
+            nodes,
         });
-        let views = nodes
-            .into_iter()
-            .map(|((plugin, _, version), nodes)| RuntimeView {
-                plugin: plugin.to_owned(),
-                version: version.to_owned(),
-                nodes,
-            });
         views.collect()
     }
 
     /// Nodes that take instances, and have this runtime if one is given.
-    pub(crate) fn instance_nodes(
-        &self,
-        runtime: Option<&RuntimeSpec>,
-    ) -> impl Iterator<Item = &NodeRecord> {
+    pub(crate) fn instance_nodes(&self, runtime: Option<&RuntimeSpec>) -> impl Iterator<Item = &NodeRecord> {
         self.nodes.values().filter(move |node| {
-            node.takes_instances()
-                && runtime.is_none_or(|runtime| offers(&node.node.description, runtime))
+            node.takes_instances() && runtime.is_none_or(|runtime| offers(&node.node.description, runtime))
         })
     }
 
     /// True if a node that takes work has this ability.
     pub fn has_capability(&self, ability: Capability) -> bool {
-        self.nodes
-            .values()
-            .any(|node| node.takes_work() && has_ability(&node.node.description, ability))
+        self.nodes.values().any(|node| node.takes_work() && has_ability(&node.node.description, ability))
     }
 
     /// Nodes that could build a version.
     pub(crate) fn builder_nodes(&self, spec: &VersionSpec) -> impl Iterator<Item = &NodeRecord> {
-        let runtime = spec
-            .prepare
-            .as_ref()
-            .and_then(|prepare| prepare.runtime.as_ref());
+        let runtime = spec.prepare.as_ref().and_then(|prepare| prepare.runtime.as_ref());
         self.nodes.values().filter(move |node| {
             let description = &node.node.description;
             node.takes_builds()
                 && runtime.is_none_or(|runtime| offers(description, runtime))
                 && runs_tools(description, spec.tools())
-                && spec
-                    .fetched_languages()
-                    .all(|language| can_fetch(description, language))
-                && spec
-                    .build_capabilities()
-                    .all(|ability| has_ability(description, ability))
+                && spec.fetched_languages().all(|language| can_fetch(description, language))
+                && spec.build_capabilities().all(|ability| has_ability(description, ability))
         })
     }
 
@@ -105,17 +82,12 @@ impl State {
     ///
     /// # Errors
     /// The same that its deployment would have after the upload.
-    pub fn check_before_upload(
-        &self,
-        source: &Digest,
-        spec: &VersionSpec,
-    ) -> Result<(), Rejection> {
+    pub fn check_before_upload(&self, source: &Digest, spec: &VersionSpec) -> Result<(), Rejection> {
         if self.has_package(source) || self.has_toolchains() {
             return Ok(());
         }
         let mut spec = spec.clone();
-        spec.runtimes_mut()
-            .for_each(|runtime| runtime.tools.clear());
+        spec.runtimes_mut().for_each(|runtime| runtime.tools.clear());
         if self.supports(Feature::FetchedLanguages) {
             self.fetch_missing_languages(&mut spec);
         }
@@ -125,21 +97,13 @@ impl State {
     /// Makes the build fetch the versions of languages that no node has, where that is possible.
     pub fn fetch_missing_languages(&self, spec: &mut VersionSpec) {
         let type_runtimes = spec.instance_types.iter().map(|one| &one.runtime);
-        let type_runtimes =
-            type_runtimes.filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
-        let builders = || {
-            self.nodes
-                .values()
-                .filter(|node| node.takes_builds())
-                .map(|node| &node.node.description)
-        };
+        let type_runtimes = type_runtimes.filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
+        let builders = || self.nodes.values().filter(|node| node.takes_builds()).map(|node| &node.node.description);
         let build_runtimes = spec.prepare.iter().flat_map(|prepare| &prepare.runtime);
-        let build_runtimes =
-            build_runtimes.filter(|runtime| !builders().any(|node| offers(node, runtime)));
+        let build_runtimes = build_runtimes.filter(|runtime| !builders().any(|node| offers(node, runtime)));
         let missing: Vec<RuntimeSpec> = type_runtimes.chain(build_runtimes).cloned().collect();
         for runtime in missing {
-            if let Some(language) =
-                FetchableLanguage::find(runtime.plugin.as_str(), &runtime.version)
+            if let Some(language) = FetchableLanguage::find(runtime.plugin.as_str(), &runtime.version)
                 && builders().any(|node| can_fetch(node, language))
             {
                 spec.fetch(language, &runtime.version);
@@ -156,9 +120,7 @@ fn can_fetch(description: &NodeDescription, language: &FetchableLanguage) -> boo
 
 fn has_version(description: &NodeDescription, plugin: &str, version: &str) -> bool {
     let mut runtimes = description.runtimes.iter();
-    runtimes.any(|(name, versions)| {
-        name.as_str() == plugin && versions.iter().any(|one| one == version)
-    })
+    runtimes.any(|(name, versions)| name.as_str() == plugin && versions.iter().any(|one| one == version))
 }
 
 /// True if the node reports this ability.
@@ -175,11 +137,7 @@ pub(crate) fn cannot_isolate(node: &NodeDescription) -> bool {
 fn ability_for(spec: &InstanceTypeSpec) -> Option<Capability> {
     let ability = if spec.sandbox.has_apt {
         Capability::Apt
-    } else if spec
-        .runtime
-        .image()
-        .is_some_and(|one| !one.container.is_usual())
-    {
+    } else if spec.runtime.image().is_some_and(|one| !one.container.is_usual()) {
         Capability::Compose
     } else {
         Capability::Images
@@ -189,19 +147,15 @@ fn ability_for(spec: &InstanceTypeSpec) -> Option<Capability> {
 
 /// Refuses a version that needs an ability which no node has.
 fn check_abilities(state: &State, spec: &VersionSpec) -> Result<(), Rejection> {
-    let mut needed = spec
-        .build_capabilities()
-        .chain(spec.instance_types.iter().filter_map(ability_for));
-    let Some(ability) = needed.find(|ability| {
-        state.instance_nodes(None).next().is_some() && !state.has_capability(*ability)
-    }) else {
+    let mut needed = spec.build_capabilities().chain(spec.instance_types.iter().filter_map(ability_for));
+    let Some(ability) =
+        needed.find(|ability| state.instance_nodes(None).next().is_some() && !state.has_capability(*ability))
+    else {
         return Ok(());
     };
     let action = match ability {
         Capability::Images | Capability::Network => "run images, or types with `port` or `public`",
-        Capability::Compose => {
-            "run images with `environment`, `contents`, `read_only`, `restart` or `ready`"
-        }
+        Capability::Compose => "run images with `environment`, `contents`, `read_only`, `restart` or `ready`",
         Capability::Isolation => "isolate applications",
         Capability::Toolchains | Capability::OwnTools => "fetch toolchains",
         Capability::Dockerfiles => "build a Dockerfile",
@@ -219,10 +173,7 @@ pub(crate) fn offers(description: &NodeDescription, runtime: &RuntimeSpec) -> bo
 }
 
 /// True if a node can mount these tools, and fetch those that have no toolchain yet.
-pub(crate) fn runs_tools<'a>(
-    node: &NodeDescription,
-    tools: impl IntoIterator<Item = &'a ToolSpec>,
-) -> bool {
+pub(crate) fn runs_tools<'a>(node: &NodeDescription, tools: impl IntoIterator<Item = &'a ToolSpec>) -> bool {
     tools.into_iter().all(|spec| match &spec.toolchain {
         Some(toolchain) => has_version(node, runtime::IMAGE, &toolchain.architecture),
         None => has_ability(node, Capability::Toolchains),
@@ -241,14 +192,8 @@ pub(crate) fn suits(description: &NodeDescription, spec: &InstanceTypeSpec) -> b
     offers(description, &spec.runtime)
         && ability_for(spec).is_none_or(|ability| has_ability(description, ability))
         && has_files(description, placement)
-        && placement
-            .tags
-            .iter()
-            .all(|(name, value)| description.tags.get(name) == Some(value))
-        && placement
-            .zone
-            .as_ref()
-            .is_none_or(|zone| description.zone.as_ref() == Some(zone))
+        && placement.tags.iter().all(|(name, value)| description.tags.get(name) == Some(value))
+        && placement.zone.as_ref().is_none_or(|zone| description.zone.as_ref() == Some(zone))
 }
 
 /// Everything that [`suits`] reads from a type. Types with equal requirements suit the same nodes.
@@ -273,9 +218,7 @@ impl Requirements {
         Self {
             plugin: runtime.plugin.to_string(),
             version: (!runtime.has_own_language()).then(|| runtime.version.clone()),
-            architectures: toolchains
-                .map(|toolchain| Some(toolchain?.architecture.clone()))
-                .collect(),
+            architectures: toolchains.map(|toolchain| Some(toolchain?.architecture.clone())).collect(),
             ability: ability_for(spec).map(Capability::version),
             tags: serde_json::to_string(&placement.tags).unwrap_or_default(),
             zone: placement.zone.clone(),
@@ -327,8 +270,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
             return Err(not_offered(state, spec, "`prepare`", runtime));
         }
         _ if state.instance_nodes(None).next().is_some() => {
-            "the nodes with its language have `builds: 0`, or are unavailable (`pm node list`)"
-                .to_owned()
+            "the nodes with its language have `builds: 0`, or are unavailable (`pm node list`)".to_owned()
         }
         _ => no_heart(state),
     };
@@ -338,9 +280,7 @@ pub(crate) fn check_offered(state: &State, spec: &VersionSpec) -> Result<(), Rej
 /// Refuses a type without a feasible node, if one would suit it that cannot isolate.
 pub(crate) fn check_isolation(state: &State, spec: &InstanceTypeSpec) -> Result<(), Rejection> {
     let mut nodes = state.nodes.values();
-    let lacking = nodes.find(|node| {
-        node.lacks_isolation && node.takes_work() && suits(&node.node.description, spec)
-    });
+    let lacking = nodes.find(|node| node.lacks_isolation && node.takes_work() && suits(&node.node.description, spec));
     lacking.map_or(Ok(()), |node| {
         Err(RejectionCode::NotOffered.with(format!(
             "{} cannot isolate applications, and no other node can run `{}`: it needs {}. `pm cluster isolate --off` does without isolation",
@@ -361,17 +301,14 @@ fn describe_placement(placement: &PlacementSpec) -> String {
 
 /// Why no node offers anything.
 fn no_heart(state: &State) -> String {
-    let draining = state.nodes.values().find(|node| {
-        node.node.state == NodeState::Draining && node.node.description.roles.contains(&Role::Heart)
-    });
+    let draining = state
+        .nodes
+        .values()
+        .find(|node| node.node.state == NodeState::Draining && node.node.description.roles.contains(&Role::Heart));
     draining.map_or_else(
         || {
             let has_builders = state.nodes.values().any(NodeRecord::takes_builds);
-            let qualifier = if has_builders {
-                " without `builds_only`"
-            } else {
-                ""
-            };
+            let qualifier = if has_builders { " without `builds_only`" } else { "" };
             format!("no node runs a heart{qualifier}: start one")
         },
         |node| {
@@ -381,22 +318,12 @@ fn no_heart(state: &State) -> String {
     )
 }
 
-fn not_offered(
-    state: &State,
-    spec: &VersionSpec,
-    subject: &str,
-    runtime: &RuntimeSpec,
-) -> Rejection {
-    let RuntimeSpec {
-        plugin, version, ..
-    } = runtime;
+fn not_offered(state: &State, spec: &VersionSpec, subject: &str, runtime: &RuntimeSpec) -> Rejection {
+    let RuntimeSpec { plugin, version, .. } = runtime;
     let offered = offered_runtimes(state);
     // The runtimes of `pm` itself have one version, and cannot be installed.
     let is_builtin = [runtime::SHELL, runtime::STATIC, runtime::IMAGE].contains(&plugin.as_str());
-    if !runtime.tools.is_empty()
-        && !offered.is_empty()
-        && (is_builtin || runtime.has_own_language())
-    {
+    if !runtime.tools.is_empty() && !offered.is_empty() && (is_builtin || runtime.has_own_language()) {
         let needs = Capability::Toolchains.needs();
         return RejectionCode::NotOffered.with(format!(
             "no node can run the toolchains of {subject}: a node needs the processors of the one that built it, {needs}"
@@ -419,9 +346,8 @@ None => ". To add one, install it on a node, as a package of the system or with 
             format!("nodes offer {}", names.join(", "))
         }
     };
-    RejectionCode::NotOffered.with(format!(
-        "no node offers {plugin} version {version}, which {subject} requires; {list}{advice}"
-    ))
+    RejectionCode::NotOffered
+        .with(format!("no node offers {plugin} version {version}, which {subject} requires; {list}{advice}"))
 }
 
 /// Every runtime that an active heart offers, with its versions.
@@ -430,10 +356,7 @@ pub(crate) fn offered_runtimes(state: &State) -> BTreeMap<String, BTreeSet<Strin
     for node in state.instance_nodes(None) {
         for (plugin, versions) in &node.node.description.runtimes {
             for version in versions.iter().filter(|version| *version != FETCHED) {
-                offered
-                    .entry(plugin.to_string())
-                    .or_default()
-                    .insert(version.clone());
+                offered.entry(plugin.to_string()).or_default().insert(version.clone());
             }
         }
     }

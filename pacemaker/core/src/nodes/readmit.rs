@@ -47,10 +47,7 @@ impl LogCommand for ReadmitNode {
         change.state.check_not_restoring(id)?;
         change.check_node_limit()?;
         change.add_node_record(NodeRecord {
-            node: Node {
-                state: NodeState::Active,
-                ..record.node
-            },
+            node: Node { state: NodeState::Active, ..record.node },
             registered: change.now(),
             silent: BTreeSet::new(),
             is_draining: false,

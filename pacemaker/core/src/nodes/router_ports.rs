@@ -30,11 +30,7 @@ pub struct RecordRouterPorts {
 
 impl LogCommand for RecordRouterPorts {
     fn needs(&self) -> Option<Feature> {
-        Some(if self.tcp_ports.is_empty() {
-            Feature::RouterPorts
-        } else {
-            Feature::Isolation
-        })
+        Some(if self.tcp_ports.is_empty() { Feature::RouterPorts } else { Feature::Isolation })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -58,17 +54,9 @@ impl RecordRouterPorts {
     /// The command for a router's report, if the state can record its ports, and has others.
     pub fn if_new(state: &State, node: NodeId, report: &RouterReport) -> Option<Self> {
         let (known, ports) = (state.nodes.get(&node)?, report.ports?);
-        let tcp_ports = if state.supports(Feature::Isolation) {
-            report.tcp_ports.clone()
-        } else {
-            Vec::new()
-        };
+        let tcp_ports = if state.supports(Feature::Isolation) { report.tcp_ports.clone() } else { Vec::new() };
         let is_new = known.router_ports != Some(ports) || known.tcp_ports != tcp_ports;
-        (state.supports(Feature::RouterPorts) && is_new).then_some(Self {
-            node,
-            ports,
-            tcp_ports,
-        })
+        (state.supports(Feature::RouterPorts) && is_new).then_some(Self { node, ports, tcp_ports })
     }
 }
 

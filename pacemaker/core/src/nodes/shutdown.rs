@@ -60,14 +60,10 @@ impl State {
     pub fn movable_instances_on(&self, id: NodeId) -> usize {
         let can_move = |instance: &&Instance| {
             let application = self.applications.get(&instance.application);
-            if let Some((server, record)) =
-                application.and_then(|one| Some((one, one.replication.as_deref()?)))
-            {
+            if let Some((server, record)) = application.and_then(|one| Some((one, one.replication.as_deref()?))) {
                 // A primary waits until it has handed over, and a standby until commits no longer wait for it.
                 return if server.data_node == Some(id) {
-                    record
-                        .successor()
-                        .is_some_and(|node| !self.is_draining(node))
+                    record.successor().is_some_and(|node| !self.is_draining(node))
                 } else {
                     record.standby == Some(id) && record.phase != StandbyPhase::Joining
                 };
@@ -81,10 +77,6 @@ impl State {
             let state = instance.seen.state;
             matches!(state, InstanceState::Running | InstanceState::Stopping)
         };
-        self.placed_on(id)
-            .filter_map(|instance| self.instances.get(instance))
-            .filter(runs)
-            .filter(can_move)
-            .count()
+        self.placed_on(id).filter_map(|instance| self.instances.get(instance)).filter(runs).filter(can_move).count()
     }
 }

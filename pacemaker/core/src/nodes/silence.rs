@@ -83,19 +83,10 @@ impl SilenceTracker {
                 new_plan.busy_nodes.insert(id);
                 let applications = instances_applications(new_plan.state, node);
                 new_plan.busy_applications.extend(applications);
-                let is_dated =
-                    role == Role::Heart && new_plan.state.supports(Feature::SetAsideCopies);
-                let reported = is_dated
-                    .then(|| last_report(new_plan.reports, id, role))
-                    .flatten();
-                new_plan.add(Action::MarkSilent {
-                    node: id,
-                    role,
-                    reported,
-                });
-            } else if last_report(new_plan.reports, id, role)
-                .is_some_and(|at| new_plan.now < at.after(ttl))
-            {
+                let is_dated = role == Role::Heart && new_plan.state.supports(Feature::SetAsideCopies);
+                let reported = is_dated.then(|| last_report(new_plan.reports, id, role)).flatten();
+                new_plan.add(Action::MarkSilent { node: id, role, reported });
+            } else if last_report(new_plan.reports, id, role).is_some_and(|at| new_plan.now < at.after(ttl)) {
                 new_plan.busy_nodes.insert(id);
                 new_plan.add(Action::MarkHeard { node: id, role });
             }
@@ -143,12 +134,7 @@ impl State {
 
 impl Transition<'_> {
     /// Marks a role as silent. The instances of a silent heart are lost.
-    pub(crate) fn mark_silent(
-        &mut self,
-        id: NodeId,
-        role: Role,
-        reported: Option<Timestamp>,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn mark_silent(&mut self, id: NodeId, role: Role, reported: Option<Timestamp>) -> Result<(), Rejection> {
         let Some(node) = self.state.nodes.get(&id) else {
             return Err(stale(format!("there is no node {id}")));
         };
@@ -223,15 +209,9 @@ pub(crate) fn silence_deadlines<'a>(
 /// The time begins at the last report, the registration, or the leader's election, whichever came last. Each answer to
 /// a probe extends it, within limits.
 fn silent_at(reports: &NodeReports, node: &NodeRecord, role: Role, ttl: Span) -> Timestamp {
-    let last_contact = last_report(reports, node.node.id, role)
-        .unwrap_or_default()
-        .max(reports.elected)
-        .max(node.registered);
-    let probed = reports
-        .probes
-        .get(&node.node.id)
-        .copied()
-        .unwrap_or_default();
+    let last_contact =
+        last_report(reports, node.node.id, role).unwrap_or_default().max(reports.elected).max(node.registered);
+    let probed = reports.probes.get(&node.node.id).copied().unwrap_or_default();
     let at_most = last_contact.after(Span(ttl.0.saturating_mul(PROBED_TTLS_MAX)));
     last_contact.max(probed).after(ttl).min(at_most)
 }
@@ -244,11 +224,6 @@ fn last_report(reports: &NodeReports, node: NodeId, role: Role) -> Option<Timest
     }
 }
 
-fn instances_applications(
-    state: &State,
-    node: &NodeRecord,
-) -> impl Iterator<Item = common::id::ApplicationId> {
-    state
-        .instances_of_node(node)
-        .map(|instance| instance.application)
+fn instances_applications(state: &State, node: &NodeRecord) -> impl Iterator<Item = common::id::ApplicationId> {
+    state.instances_of_node(node).map(|instance| instance.application)
 }

@@ -40,15 +40,9 @@ impl LogCommand for RecordInstallation {
 impl State {
     /// The one command that installs all missing languages and database servers of a version.
     pub(super) fn install_command(&self, spec: &VersionSpec) -> Option<String> {
-        let languages = spec
-            .runtimes()
-            .filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
+        let languages = spec.runtimes().filter(|runtime| self.instance_nodes(Some(runtime)).next().is_none());
         let mut plugins: Vec<&str> = languages.map(|runtime| runtime.plugin.as_str()).collect();
-        for service in spec
-            .services
-            .iter()
-            .filter(|service| !self.offers.contains_key(&service.plugin))
-        {
+        for service in spec.services.iter().filter(|service| !self.offers.contains_key(&service.plugin)) {
             plugins.extend(server(service.plugin.as_str()).map(|server| server.runtime));
         }
         let offered = self.runtimes();

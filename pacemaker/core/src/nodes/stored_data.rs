@@ -14,8 +14,5 @@ pub(crate) fn workspace_flag(workspace: &WorkspaceStub) -> String {
 
 /// `db` of `shop` in workspace `staging`.
 pub(crate) fn describe_data(data: &StoredData) -> String {
-    format!(
-        "`{}` of `{}` in workspace `{}`",
-        data.service, data.application, data.workspace
-    )
+    format!("`{}` of `{}` in workspace `{}`", data.service, data.application, data.workspace)
 }

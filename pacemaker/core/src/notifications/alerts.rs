@@ -51,19 +51,12 @@ impl Alert {
             text: truncate_message(text),
             ..Notification::default()
         };
-        Self {
-            place: scope,
-            event: None,
-            is_outage: false,
-            notification,
-        }
+        Self { place: scope, event: None, is_outage: false, notification }
     }
 
     fn with_output(mut self, output: &str) -> Self {
         let lines: Vec<&str> = output.lines().collect();
-        let last = lines
-            .get(lines.len().saturating_sub(OUTPUT_LINES)..)
-            .unwrap_or_default();
+        let last = lines.get(lines.len().saturating_sub(OUTPUT_LINES)..).unwrap_or_default();
         self.notification.output = tail(&last.join("\n"), OUTPUT_BYTES);
         self
     }
@@ -73,10 +66,7 @@ impl Alert {
     }
 
     pub(super) fn at(self, event: Timestamp) -> Self {
-        Self {
-            event: Some(event),
-            ..self
-        }
+        Self { event: Some(event), ..self }
     }
 }
 
@@ -92,29 +82,19 @@ pub struct MachineProblem {
 impl MachineProblem {
     /// A problem of one machine.
     pub const fn of(node: NodeId, text: String) -> Self {
-        Self {
-            node: Some(node),
-            text,
-        }
+        Self { node: Some(node), text }
     }
 
     /// A problem of the whole group.
     pub fn general(text: impl Into<String>) -> Self {
-        Self {
-            node: None,
-            text: text.into(),
-        }
+        Self { node: None, text: text.into() }
     }
 }
 
 impl State {
     /// The problems of applications and certificates. `now` is the wall clock.
     pub fn alerts(&self, now: Timestamp) -> Vec<Alert> {
-        let jobs = self
-            .jobs
-            .values()
-            .map(|record| &record.job)
-            .filter(|job| is_deployment(job));
+        let jobs = self.jobs.values().map(|record| &record.job).filter(|job| is_deployment(job));
         let last: BTreeMap<_, _> = jobs.clone().map(|job| (job.application, job)).collect();
         let succeeded = jobs.filter(|job| job.state == JobState::Succeeded);
         let current: BTreeMap<_, _> = succeeded.map(|job| (job.application, job)).collect();
@@ -130,19 +110,11 @@ impl State {
             alerts.extend(self.failed_canary(application));
             alerts.extend(self.failing_archives(application));
             let standby = self.file_standby_problem(application, now);
-            alerts.extend(standby.and_then(|(cause, summary, text)| {
-                self.alert(application.id, cause, summary, &text)
-            }));
+            alerts.extend(standby.and_then(|(cause, summary, text)| self.alert(application.id, cause, summary, &text)));
             let hole = self.describe_hole(application);
-            alerts.extend(
-                hole.and_then(|text| self.alert(application.id, "hole", "has a known hole", &text)),
-            );
+            alerts.extend(hole.and_then(|text| self.alert(application.id, "hole", "has a known hole", &text)));
             let expiry = self.describe_expiry(application);
-            alerts.extend(
-                expiry.and_then(|text| {
-                    self.alert(application.id, "expiry", "will be deleted", &text)
-                }),
-            );
+            alerts.extend(expiry.and_then(|text| self.alert(application.id, "expiry", "will be deleted", &text)));
         }
         alerts.extend(self.problem_of_address_records().map(|problem| {
             Alert::new(
@@ -153,44 +125,25 @@ impl State {
             )
         }));
         alerts.extend(self.problem_of_cluster_backups().map(|problem| {
-            Alert::new(
-                Scope::Cluster,
-                "cluster-backup".to_owned(),
-                "The backup of the cluster failed",
-                &problem,
-            )
+            Alert::new(Scope::Cluster, "cluster-backup".to_owned(), "The backup of the cluster failed", &problem)
         }));
         alerts.extend(self.waiting_requests(now));
         alerts.extend(self.refused_certificate());
-        alerts.extend(
-            self.expiring_certificates(now)
-                .iter()
-                .map(|(names, problem)| {
-                    // Open incidents are stored under this cause.
-                    let subject = format!("The certificate of {names}");
-                    let cause = format!("certificate/{}", truncate(&subject, TITLE_BYTES));
-                    Alert::new(
-                        Scope::Cluster,
-                        cause,
-                        &format!("{subject} expires soon"),
-                        problem,
-                    )
-                }),
-        );
+        alerts.extend(self.expiring_certificates(now).iter().map(|(names, problem)| {
+            // Open incidents are stored under this cause.
+            let subject = format!("The certificate of {names}");
+            let cause = format!("certificate/{}", truncate(&subject, TITLE_BYTES));
+            Alert::new(Scope::Cluster, cause, &format!("{subject} expires soon"), problem)
+        }));
         alerts
     }
 
     /// The requests that wait for an approver.
     fn waiting_requests(&self, now: Timestamp) -> impl Iterator<Item = Alert> {
-        let waiting = self
-            .open_requests(now)
-            .filter(|request| request.view.approved_by.is_none());
+        let waiting = self.open_requests(now).filter(|request| request.view.approved_by.is_none());
         waiting.map(|ApprovalRequest { scope, view, .. }| {
             let title = format!("{} wants to {}", view.by, view.action);
-            let text = format!(
-                "This waits for an approver, because {}.\n{}",
-                view.reason, view.url
-            );
+            let text = format!("This waits for an approver, because {}.\n{}", view.reason, view.url);
             Alert::new(*scope, format!("approval/{}", view.number), &title, &text).at(view.created)
         })
     }
@@ -203,15 +156,9 @@ impl State {
             by_node.entry(problem.node).or_default().push(&problem.text);
         }
         let is_reported = self.notifications.incidents.contains_key(CLUSTER);
-        let general = if by_node.len() > 1 && !is_reported {
-            by_node.remove(&None)
-        } else {
-            None
-        };
+        let general = if by_node.len() > 1 && !is_reported { by_node.remove(&None) } else { None };
         let alerts = by_node.into_iter().map(|(node, sentences)| {
-            let text = [sentences, general.clone().unwrap_or_default()]
-                .concat()
-                .join("\n");
+            let text = [sentences, general.clone().unwrap_or_default()].concat().join("\n");
             let (cause, subject) = match node {
                 Some(node) => (format!("node/{node}"), self.describe_node(node)),
                 None => (CLUSTER.to_owned(), "the cluster".to_owned()),
@@ -226,19 +173,11 @@ impl State {
     }
 
     /// An alert about an application, or about the application that uses a managed server.
-    pub(super) fn alert(
-        &self,
-        id: ApplicationId,
-        cause: &str,
-        summary: &str,
-        text: &str,
-    ) -> Option<Alert> {
+    pub(super) fn alert(&self, id: ApplicationId, cause: &str, summary: &str, text: &str) -> Option<Alert> {
         let served = self.applications.get(&id)?.serves.as_ref();
         let owner = served.map_or(id, |served| served.application);
         let (name, workspace) = self.application_name(owner)?;
-        let part = served.map_or_else(String::new, |served| {
-            format!("database {} ", served.service)
-        });
+        let part = served.map_or_else(String::new, |served| format!("database {} ", served.service));
         let cause = cause_of(id, cause);
         let title = format!("{workspace}/{name}: {part}{summary}");
         Some(Alert::new(Scope::Application(owner), cause, &title, text))
@@ -254,13 +193,8 @@ impl State {
     fn failed_deployment(&self, job: &Job) -> Option<Alert> {
         let failure = job.failure.as_ref()?;
         let current = self.applications.get(&job.application)?.current;
-        let running = current.map_or_else(String::new, |current| {
-            format!("Release {current} stays current. ")
-        });
-        let text = format!(
-            "{}\n{running}`pm job follow {}` shows the whole output.",
-            failure.message, job.id
-        );
+        let running = current.map_or_else(String::new, |current| format!("Release {current} stays current. "));
+        let text = format!("{}\n{running}`pm job follow {}` shows the whole output.", failure.message, job.id);
         let summary = format!("the deployment of release {} failed", job.version_number);
         let alert = self.alert(job.application, "deployment", &summary, &text)?;
         Some(alert.with_output(&failure.output_tail).at(job.finished?))
@@ -273,37 +207,20 @@ impl State {
         }
         let application = self.applications.get(&job.application)?;
         let current = job.version_number;
-        let mut newer = application
-            .versions
-            .values()
-            .rev()
-            .take_while(|one| one.number > current);
-        let (version, reason) = newer
-            .find_map(|version| Some((version, self.describe_retreat(application, version)?)))?;
+        let mut newer = application.versions.values().rev().take_while(|one| one.number > current);
+        let (version, reason) =
+            newer.find_map(|version| Some((version, self.describe_retreat(application, version)?)))?;
         let typed = self.typed(application.id);
-        let text = format!(
-            "{reason}\nVersion {current} is current again. `pm logs {typed}` shows the output."
-        );
+        let text = format!("{reason}\nVersion {current} is current again. `pm logs {typed}` shows the output.");
         let summary = format!("release {} was rolled back automatically", version.number);
-        Some(
-            self.alert(application.id, "rollback", &summary, &text)?
-                .at(job.finished?),
-        )
+        Some(self.alert(application.id, "rollback", &summary, &text)?.at(job.finished?))
     }
 
     /// A release that lost its weight because it was worse than the current one.
     fn failed_canary(&self, application: &Application) -> Option<Alert> {
         let failed = application.rules.failed_trial.as_ref()?;
-        let summary = format!(
-            "release {} was rolled back automatically",
-            failed.trial.version
-        );
-        let alert = self.alert(
-            application.id,
-            "weight",
-            &summary,
-            &self.describe_canary(application)?,
-        )?;
+        let summary = format!("release {} was rolled back automatically", failed.trial.version);
+        let alert = self.alert(application.id, "weight", &summary, &self.describe_canary(application)?)?;
         Some(alert.at(failed.at))
     }
 
@@ -317,46 +234,24 @@ impl State {
         }
         // Viewers may get this message, but only developers may see the repository and its errors.
         let typed = self.typed(application.id);
-        let text =
-            format!("The last push was not deployed.\n`pm repository show {typed}` says why.");
+        let text = format!("The last push was not deployed.\n`pm repository show {typed}` says why.");
         let summary = "could not deploy from its repository";
-        Some(
-            self.alert(application.id, "repository", summary, &text)?
-                .at(fetch.ended),
-        )
+        Some(self.alert(application.id, "repository", summary, &text)?.at(fetch.ended))
     }
 
     fn unreadable_repository(&self, application: &Application, now: Timestamp) -> Option<Alert> {
-        application
-            .repository
-            .as_ref()
-            .filter(|repository| repository.watch.has_failed(now))?;
-        let text = format!(
-            "Pushes may not be deployed.\n`pm repository show {}` says why.",
-            self.typed(application.id)
-        );
-        self.alert(
-            application.id,
-            "repository-watch",
-            "could not read its repository for an hour",
-            &text,
-        )
+        application.repository.as_ref().filter(|repository| repository.watch.has_failed(now))?;
+        let text =
+            format!("Pushes may not be deployed.\n`pm repository show {}` says why.", self.typed(application.id));
+        self.alert(application.id, "repository-watch", "could not read its repository for an hour", &text)
     }
 
     /// The databases whose log cannot be archived.
     fn failing_archives(&self, application: &Application) -> Vec<Alert> {
         let alerts = application.backups.iter().filter_map(|(service, backups)| {
-            let reason = backups
-                .archive
-                .failure
-                .as_ref()?
-                .lines()
-                .next()
-                .unwrap_or_default();
+            let reason = backups.archive.failure.as_ref()?.lines().next().unwrap_or_default();
             let typed = self.typed(application.id);
-            let text = format!(
-                "{reason}\n`pm service show {typed} {service}` lists the times that can be recovered."
-            );
+            let text = format!("{reason}\n`pm service show {typed} {service}` lists the times that can be recovered.");
             let summary = format!("could not archive {service} for point-in-time recovery");
             self.alert(application.id, &format!("archive/{service}"), &summary, &text)
         });
@@ -371,57 +266,34 @@ impl State {
         };
         let advice = application.serves.as_ref().map_or_else(
             || format!("why {}", self.typed(application.id)),
-            |served| {
-                format!(
-                    "service show {} {}",
-                    self.typed(served.application),
-                    served.service
-                )
-            },
+            |served| format!("service show {} {}", self.typed(served.application), served.service),
         );
-        let types = version
-            .types()
-            .filter(|spec| version.quantity(&spec.name) > 0 && !application.has_stopped(spec));
+        let types = version.types().filter(|spec| version.quantity(&spec.name) > 0 && !application.has_stopped(spec));
         let alerts = types.filter_map(|spec| {
-            let instances = || {
-                self.instances_of(version)
-                    .filter(|one| one.assigned && one.instance_type == spec.name)
-            };
+            let instances = || self.instances_of(version).filter(|one| one.assigned && one.instance_type == spec.name);
 
             let kind = if spec.standalone { "worker" } else { "type" };
             let cause = format!("{kind}/{}", spec.name);
             let incidents = &self.notifications.incidents;
             let is_reported = incidents.contains_key(&cause_of(application.id, &cause));
-            let is_paused =
-                (application.is_held || application.handover || application.is_updating())
-                    && !is_reported;
+            let is_paused = (application.is_held || application.handover || application.is_updating()) && !is_reported;
             let is_down = self.is_down(version, spec) && !is_paused;
             let failure = instances().find_map(|one| one.seen.failure.as_ref());
             let crashed = failure.map(|failure| failure.message.clone());
-            let (summary, reason) =
-                if failure.is_some_and(|failure| failure.fields.used_most_memory) {
-                    ("used too much memory", crashed.unwrap_or_default())
-                } else if failure.is_some_and(|failure| failure.code == FailureCode::Disk) {
-                    ("ran out of disk space", crashed.unwrap_or_default())
-                } else if instances().any(|one| one.seen.restarts >= RESTARTS_THRESHOLD) {
-                    ("keeps restarting", crashed.unwrap_or_default())
-                } else if is_down {
-                    (
-                        "is down",
-                        crashed.unwrap_or_else(|| "No instance is running.".to_owned()),
-                    )
-                } else {
-                    let slow = instances().find(|one| one.is_overloaded())?;
-                    (
-                        "is too slow",
-                        format!("It is {}.", self.overload_advice(slow)),
-                    )
-                };
-            let summary = if application.serves.is_some() {
-                summary.to_owned()
+            let (summary, reason) = if failure.is_some_and(|failure| failure.fields.used_most_memory) {
+                ("used too much memory", crashed.unwrap_or_default())
+            } else if failure.is_some_and(|failure| failure.code == FailureCode::Disk) {
+                ("ran out of disk space", crashed.unwrap_or_default())
+            } else if instances().any(|one| one.seen.restarts >= RESTARTS_THRESHOLD) {
+                ("keeps restarting", crashed.unwrap_or_default())
+            } else if is_down {
+                ("is down", crashed.unwrap_or_else(|| "No instance is running.".to_owned()))
             } else {
-                format!("{} {summary}", spec.name)
+                let slow = instances().find(|one| one.is_overloaded())?;
+                ("is too slow", format!("It is {}.", self.overload_advice(slow)))
             };
+            let summary =
+                if application.serves.is_some() { summary.to_owned() } else { format!("{} {summary}", spec.name) };
             let text = format!("{reason}\n`pm {advice}` explains its state.");
             let alert = self.alert(application.id, &cause, &summary, &text)?;
             let alert = alert.outage_if(is_down);
@@ -433,17 +305,13 @@ impl State {
     /// Crons whose last run failed or was missed, and backups that failed or are overdue.
     fn failed_schedules(&self, application: &Application, now: Timestamp) -> Vec<Alert> {
         let (id, typed) = (application.id, self.typed(application.id));
-        let active = application
-            .crons
-            .iter()
-            .filter(|(_, record)| record.policy.is_some());
+        let active = application.crons.iter().filter(|(_, record)| record.policy.is_some());
         let crons = active.filter_map(|(cron, record)| {
             // Runs that are in progress or were skipped do not show that the cron works again.
             let runs = record.runs.iter().filter_map(|run| self.cron_runs.get(run));
-            let last = runs.rev().find(|run| {
-                run.phase.is_final()
-                    && !matches!(run.phase, RunPhase::Skipped(_) | RunPhase::Replaced)
-            });
+            let last = runs
+                .rev()
+                .find(|run| run.phase.is_final() && !matches!(run.phase, RunPhase::Skipped(_) | RunPhase::Replaced));
             let (summary, reason) = match last.filter(|run| run.phase == RunPhase::Missed) {
                 Some(run) => ("was missed", run.words.clone()),
                 None if record.failures > 0 => ("failed", self.last_words(record)),
@@ -451,40 +319,21 @@ impl State {
             };
             let name = common::text::typed(&cron.to_string());
             let text = format!("{reason}\n`pm cron history {typed} {name}` shows its runs.");
-            self.alert(
-                id,
-                &format!("cron/{cron}"),
-                &format!("cron {cron} {summary}"),
-                &text,
-            )
+            self.alert(id, &format!("cron/{cron}"), &format!("cron {cron} {summary}"), &text)
         });
-        let backups = self
-            .failing_backups(id, now)
-            .into_iter()
-            .filter_map(|backup| {
-                let state = if backup.failure.is_some() {
-                    "failed"
-                } else {
-                    "is overdue"
-                };
-                let (service, text) = (&backup.service, backup.describe(&typed, now));
-                self.alert(
-                    id,
-                    &format!("backup/{service}"),
-                    &format!("the backup of {service} {state}"),
-                    &text,
-                )
-            });
+        let backups = self.failing_backups(id, now).into_iter().filter_map(|backup| {
+            let state = if backup.failure.is_some() { "failed" } else { "is overdue" };
+            let (service, text) = (&backup.service, backup.describe(&typed, now));
+            self.alert(id, &format!("backup/{service}"), &format!("the backup of {service} {state}"), &text)
+        });
         crons.chain(backups).collect()
     }
 }
 
 /// True for a job that has made a version current, or has failed to.
 pub(super) fn is_deployment(job: &Job) -> bool {
-    matches!(
-        job.kind,
-        JobKind::Deploy | JobKind::Promote | JobKind::Rollback
-    ) && matches!(job.state, JobState::Failed | JobState::Succeeded)
+    matches!(job.kind, JobKind::Deploy | JobKind::Promote | JobKind::Rollback)
+        && matches!(job.state, JobState::Failed | JobState::Succeeded)
 }
 
 /// The last fetch of the branch that an application is deployed from.
@@ -505,10 +354,7 @@ impl State {
             let is_lasting = failure.again.since(since) >= LASTING_LIMIT;
             (failure.count > 1 || is_lasting) && self.is_certified(name)
         })?;
-        let text = format!(
-            "`{name}`: {}\n`pm domain cert list` shows all hostnames that wait.",
-            failure.why
-        );
+        let text = format!("`{name}`: {}\n`pm domain cert list` shows all hostnames that wait.", failure.why);
         Some(Alert::new(
             Scope::Cluster,
             "refused-certificates".to_owned(),

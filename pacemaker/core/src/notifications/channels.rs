@@ -39,10 +39,7 @@ impl LogCommand for AddChannel {
         if state.channel_of(&self.0).is_some() {
             return Ok(Outcome::Done);
         }
-        let author_count = state
-            .channels()
-            .filter(|(_, one)| one.by == change.by)
-            .count();
+        let author_count = state.channels().filter(|(_, one)| one.by == change.by).count();
         if state.channels().count() >= CHANNELS_MAX || author_count >= CHANNELS_PER_AUTHOR_MAX {
             let reason = format!(
                 "a cluster has at most {CHANNELS_MAX} channels, and {CHANNELS_PER_AUTHOR_MAX} from one user: remove some"
@@ -62,10 +59,7 @@ impl LogCommand for RemoveChannel {
     const NEEDS: Option<Feature> = Some(Feature::Notifications);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        Some(audit_message(
-            "removed",
-            &state.channel(self.0)?.subscription,
-        ))
+        Some(audit_message("removed", &state.channel(self.0)?.subscription))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -126,10 +120,7 @@ impl State {
     /// The monitor to call now. A cluster without a router or a heart serves no visitor, so it stays silent.
     pub fn due_heartbeat(&self) -> Option<&Heartbeat> {
         let has = |role| self.nodes.values().any(|node| node.is_reporting(role));
-        self.notifications
-            .heartbeat
-            .as_ref()
-            .filter(|_| has(Role::Router) && has(Role::Heart))
+        self.notifications.heartbeat.as_ref().filter(|_| has(Role::Router) && has(Role::Heart))
     }
 
     /// Everything about notifications.
@@ -147,20 +138,17 @@ impl State {
     pub fn channel(&self, id: ChannelId) -> Option<&Channel> {
         let channel = self.notifications.channels.get(&id)?;
         // A user who was invited later under the same name may be another person.
-        let has_user = channel.subscription.user.as_ref().is_none_or(|name| {
-            self.people
-                .persons
-                .get(name)
-                .is_some_and(|user| user.created <= channel.created)
-        });
+        let has_user = channel
+            .subscription
+            .user
+            .as_ref()
+            .is_none_or(|name| self.people.persons.get(name).is_some_and(|user| user.created <= channel.created));
         (has_user && self.has_scope(channel.subscription.scope)).then_some(channel)
     }
 
     /// The channel with this subscription.
     pub fn channel_of(&self, subscription: &Subscription) -> Option<ChannelId> {
-        let found = self
-            .channels()
-            .find(|(_, one)| one.subscription == *subscription);
+        let found = self.channels().find(|(_, one)| one.subscription == *subscription);
         found.map(|(id, _)| id)
     }
 
@@ -185,11 +173,7 @@ impl State {
     /// True if a channel may be told about something at this place.
     pub fn concerns(&self, subscription: &Subscription, scope: Scope) -> bool {
         let may_see = |name| {
-            let grants = self
-                .people
-                .persons
-                .get(name)
-                .map(|user| self.grants_of(user));
+            let grants = self.people.persons.get(name).map(|user| self.grants_of(user));
             let mut grants = grants.into_iter().flatten();
             grants.any(|grant| grant.role >= UserRole::Viewer && self.covers(grant.scope, scope))
         };
@@ -198,14 +182,10 @@ impl State {
 
     /// One sentence for each channel whose messages cannot be delivered.
     pub fn problems_of_channels(&self) -> Vec<String> {
-        let shared = self
-            .channels()
-            .filter(|(_, one)| one.subscription.user.is_none());
+        let shared = self.channels().filter(|(_, one)| one.subscription.user.is_none());
         let problems = shared.filter_map(|(id, channel)| {
             let (receiver, failure) = (&channel.subscription.receiver, channel.failure.as_ref()?);
-            Some(format!(
-                "Notifications to {receiver} fail: {failure}. `pm notify test {id}` tries again."
-            ))
+            Some(format!("Notifications to {receiver} fail: {failure}. `pm notify test {id}` tries again."))
         });
         problems.collect()
     }

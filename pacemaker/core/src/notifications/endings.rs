@@ -15,9 +15,7 @@ impl State {
     /// applications for which routers have recently counted requests.
     pub fn is_undecided(&self, cause: &str, served: &BTreeSet<ApplicationId>) -> bool {
         let mut parts = cause.split('/');
-        let (Some("application"), Some(id), Some(part)) =
-            (parts.next(), parts.next(), parts.next())
-        else {
+        let (Some("application"), Some(id), Some(part)) = (parts.next(), parts.next(), parts.next()) else {
             return cause == super::reminder::OUTDATED;
         };
         let Some(application) = id.parse().ok().and_then(|id| self.applications.get(&id)) else {
@@ -30,11 +28,11 @@ impl State {
         let repository = application.repository.as_ref();
         match part {
             // Jobs are pruned oldest first, so a successful one that is left came after the problem.
-            "deployment" | "rollback" => !self.jobs.values().map(|one| &one.job).any(|job| {
-                job.application == application.id
-                    && is_deployment(job)
-                    && job.state == JobState::Succeeded
-            }),
+            "deployment" | "rollback" => {
+                !self.jobs.values().map(|one| &one.job).any(|job| {
+                    job.application == application.id && is_deployment(job) && job.state == JobState::Succeeded
+                })
+            }
             // Fetches of pull requests have displaced that of the branch.
             "repository" => application.repository.is_some() && last_fetch(application).is_none(),
             // In these two cases, a pending fetch or another reason may hide the one that was announced.
@@ -45,16 +43,13 @@ impl State {
             }
             // A dead router counts no errors.
             "requests" => {
-                !served.contains(&application.id)
-                    && self.nodes.keys().any(|node| is_silent(node, Role::Router))
+                !served.contains(&application.id) && self.nodes.keys().any(|node| is_silent(node, Role::Router))
             }
             "log-drain" => {
                 let id = parts.next().and_then(|id| id.parse().ok());
                 let mut drains = self.log_drains(application.id).iter();
                 let drain = drains.find(|drain| Some(drain.id) == id);
-                drain.is_some_and(|drain| {
-                    drain.nodes.iter().any(|node| is_silent(node, Role::Heart))
-                })
+                drain.is_some_and(|drain| drain.nodes.iter().any(|node| is_silent(node, Role::Heart)))
             }
             _ => false,
         }

@@ -38,29 +38,21 @@ pub struct Traffic {
 impl Traffic {
     /// The state of an application with these requests, if they fail or are slow.
     pub fn trouble(self) -> Option<ConditionView> {
-        let Self {
-            requests,
-            errors,
-            median_us,
-        } = self;
-        let (state, reason) =
-            if errors >= REQUESTS_THRESHOLD && errors.saturating_mul(ERROR_RATIO) > requests {
-                (
-                    Condition::FailingRequests,
-                    format!("{errors} of {requests} requests failed in the last minute"),
-                )
-            } else if requests >= REQUESTS_THRESHOLD && median_us >= SLOW_US {
-                (
-                    Condition::Slow,
-                    format!(
-                        "{} of {requests} requests took more than {}s in the last minute",
-                        requests / 2,
-                        median_us / 1_000_000
-                    ),
-                )
-            } else {
-                return None;
-            };
+        let Self { requests, errors, median_us } = self;
+        let (state, reason) = if errors >= REQUESTS_THRESHOLD && errors.saturating_mul(ERROR_RATIO) > requests {
+            (Condition::FailingRequests, format!("{errors} of {requests} requests failed in the last minute"))
+        } else if requests >= REQUESTS_THRESHOLD && median_us >= SLOW_US {
+            (
+                Condition::Slow,
+                format!(
+                    "{} of {requests} requests took more than {}s in the last minute",
+                    requests / 2,
+                    median_us / 1_000_000
+                ),
+            )
+        } else {
+            return None;
+        };
         Some(ConditionView { state, reason })
     }
 
@@ -75,27 +67,15 @@ impl State {
     pub fn traffic_alert(&self, id: ApplicationId, traffic: Traffic) -> Option<Alert> {
         let (ConditionView { state, reason }, typed) = (traffic.trouble()?, self.typed(id));
         let (summary, advice) = if state == Condition::Slow {
-            (
-                "requests are slow",
-                format!("`pm top {typed}` shows its instances."),
-            )
+            ("requests are slow", format!("`pm top {typed}` shows its instances."))
         } else {
-            (
-                "requests fail",
-                format!("`pm logs {typed}` shows its output."),
-            )
+            ("requests fail", format!("`pm logs {typed}` shows its output."))
         };
         let recent = self.watch_of(id).map(|watch| {
-            format!(
-                " Release {} has just become current: `pm rollback {typed}` goes back.",
-                watch.version
-            )
+            format!(" Release {} has just become current: `pm rollback {typed}` goes back.", watch.version)
         });
         let text = format!("{reason}.\n{advice}{}", recent.unwrap_or_default());
-        Some(
-            self.alert(id, "requests", summary, &text)?
-                .outage_if(state != Condition::Slow),
-        )
+        Some(self.alert(id, "requests", summary, &text)?.outage_if(state != Condition::Slow))
     }
 
     /// The alerts about log drains that keep failing.
@@ -107,9 +87,7 @@ impl State {
             let is_failing = view.status.failures >= DRAIN_FAILURES_THRESHOLD;
             let reason = view.status.last_error.filter(|_| is_failing)?.message;
             let (node, typed) = (self.describe_node(view.error_node?), self.typed(id));
-            let text = format!(
-                "On {node}: {reason}.\n`pm app log-drain list {typed}` shows what is waiting or lost."
-            );
+            let text = format!("On {node}: {reason}.\n`pm app log-drain list {typed}` shows what is waiting or lost.");
             let summary = format!("the log drain to {} fails", drain.receiver);
             self.alert(id, &format!("log-drain/{}", drain.id), &summary, &text)
         });
@@ -128,15 +106,9 @@ pub fn forecast_cause(node: NodeId) -> String {
 /// upload looks like a trend.
 pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
     let per_day = usize::try_from(DAY.0.checked_div(step.0)?).ok()?;
-    let free: Vec<Option<u64>> = series
-        .points
-        .iter()
-        .map(|point| point.cpu_milli.map(|_| point.disk_free))
-        .collect();
+    let free: Vec<Option<u64>> = series.points.iter().map(|point| point.cpu_milli.map(|_| point.disk_free)).collect();
     let pairs = free.iter().zip(free.iter().skip(per_day));
-    let mut losses: Vec<u64> = pairs
-        .filter_map(|(before, after)| Some((*before)?.saturating_sub((*after)?)))
-        .collect();
+    let mut losses: Vec<u64> = pairs.filter_map(|(before, after)| Some((*before)?.saturating_sub((*after)?))).collect();
     // With less than three days of figures, one step would be in most of the pairs.
     if losses.len() <= per_day.saturating_mul(2) {
         return None;
@@ -145,9 +117,7 @@ pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
     let loss = *losses.get(losses.len() / 2)?;
     // The low of a whole day, or a nightly backup would start and end the alert every day.
     let remaining = *free.iter().rev().flatten().take(per_day).min()?;
-    let days = remaining
-        .checked_div(loss)
-        .filter(|days| *days <= FORECAST_DAYS)?;
+    let days = remaining.checked_div(loss).filter(|days| *days <= FORECAST_DAYS)?;
     let when = match days {
         0 | 1 => "within two days".to_owned(),
         _ => format!("in {days} days"),
@@ -158,12 +128,7 @@ pub fn disk_forecast(series: &NodeSeries, step: Span) -> Option<Alert> {
         ByteSize(remaining),
         ByteSize(loss)
     );
-    Some(Alert::new(
-        Scope::Cluster,
-        forecast_cause(series.node),
-        &title,
-        &text,
-    ))
+    Some(Alert::new(Scope::Cluster, forecast_cause(series.node), &title, &text))
 }
 
 #[cfg(test)]
@@ -174,11 +139,8 @@ mod tests {
 
     /// The title of the forecast for these free gigabytes, two figures per day.
     fn forecast(gigabytes: &[u64]) -> Option<String> {
-        let point = |free: &u64| NodePoint {
-            cpu_milli: Some(0),
-            memory: 0,
-            disk_free: free.saturating_mul(1_000_000_000),
-        };
+        let point =
+            |free: &u64| NodePoint { cpu_milli: Some(0), memory: 0, disk_free: free.saturating_mul(1_000_000_000) };
         let series = NodeSeries {
             node: NodeId(2),
             name: "web-2".to_owned(),
@@ -193,25 +155,10 @@ mod tests {
     #[test]
     fn only_a_steady_loss_is_a_trend() {
         let steady = forecast(&[30, 29, 28, 27, 26, 25, 24]);
-        assert_eq!(
-            steady.as_deref(),
-            Some("The disk of web-2 will be full in 12 days")
-        );
-        assert_eq!(
-            forecast(&[90, 89, 88, 87, 86, 85, 84]),
-            None,
-            "too far ahead"
-        );
-        assert_eq!(
-            forecast(&[50, 50, 50, 50, 9, 9, 9]),
-            None,
-            "one large upload"
-        );
-        assert_eq!(
-            forecast(&[20, 5, 20, 5, 20, 5, 20]),
-            None,
-            "a nightly backup"
-        );
+        assert_eq!(steady.as_deref(), Some("The disk of web-2 will be full in 12 days"));
+        assert_eq!(forecast(&[90, 89, 88, 87, 86, 85, 84]), None, "too far ahead");
+        assert_eq!(forecast(&[50, 50, 50, 50, 9, 9, 9]), None, "one large upload");
+        assert_eq!(forecast(&[20, 5, 20, 5, 20, 5, 20]), None, "a nightly backup");
         assert_eq!(forecast(&[9, 7, 5, 3]), None, "too few figures");
     }
 }

@@ -64,9 +64,7 @@ impl LogCommand for RecordDelivery {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if let Some(channel) = change.state.notifications.channels.get_mut(&self.channel) {
             channel.failure = self.failure.as_deref().map(truncate_message);
-            let done = channel
-                .outbox
-                .pop_front_if(|first| Some(first.number) == self.done);
+            let done = channel.outbox.pop_front_if(|first| Some(first.number) == self.done);
             if done.is_some() && self.failure.is_some() {
                 channel.dropped = channel.dropped.saturating_add(1);
             }
@@ -149,11 +147,7 @@ impl Transition<'_> {
                 channel.dropped = channel.dropped.saturating_add(1);
             }
             all.last_delivery = all.last_delivery.saturating_add(1);
-            channel.outbox.push_back(Delivery {
-                number: all.last_delivery,
-                at,
-                notification: notification.clone(),
-            });
+            channel.outbox.push_back(Delivery { number: all.last_delivery, at, notification: notification.clone() });
         }
     }
 }

@@ -17,9 +17,7 @@ impl State {
     /// The reminder, if something is out of date and the last reminder is a week old.
     pub fn outdated_alert(&self, reports: &NodeReports, now: Timestamp) -> Option<Alert> {
         let last = self.notifications.incidents.get(OUTDATED);
-        let is_recent = last
-            .and_then(|incident| incident.event)
-            .is_some_and(|at| now.since(at) < INTERVAL);
+        let is_recent = last.and_then(|incident| incident.event).is_some_and(|at| now.since(at) < INTERVAL);
         // A new leader has not heard from all nodes yet.
         if is_recent || now.since(reports.elected) < self.settings().node_ttl {
             return None;
@@ -34,7 +32,6 @@ impl State {
             }
         }
         let title = format!("Updates are due ({})", rows.len());
-        (!rows.is_empty())
-            .then(|| Alert::new(Scope::Cluster, OUTDATED.to_owned(), &title, &text).at(now))
+        (!rows.is_empty()).then(|| Alert::new(Scope::Cluster, OUTDATED.to_owned(), &title, &text).at(now))
     }
 }

@@ -72,10 +72,7 @@ impl<'a> Reachability<'a> {
         }
         reach.avoided = reports.avoided.keys().copied().collect();
         let hearts = reports.hearts.values();
-        reach.overloaded = hearts
-            .flat_map(|heart| &heart.report.overloaded)
-            .copied()
-            .collect();
+        reach.overloaded = hearts.flat_map(|heart| &heart.report.overloaded).copied().collect();
         for router in state.live_routers() {
             let newest = reports.routers.get(&router.node.id);
             // A report to an earlier leadership of this pacemaker may be an hour old.
@@ -124,18 +121,15 @@ impl<'a> Reachability<'a> {
             .iter()
             .filter(|(instance, _)| !self.overloaded.contains(instance))
             .filter(|(instance, _)| node_of(instance).is_some_and(|node| node != router));
-        let nodes: BTreeSet<NodeId> = elsewhere
-            .clone()
-            .filter_map(|(instance, _)| node_of(instance))
-            .collect();
+        let nodes: BTreeSet<NodeId> = elsewhere.clone().filter_map(|(instance, _)| node_of(instance)).collect();
         // With a single other machine, the fault may as well be there.
         if nodes.len() < 2 || elsewhere.clone().any(|(_, is_reached)| *is_reached) {
             return false;
         }
         elsewhere.any(|(instance, _)| {
-            self.routers.iter().any(|(other, results)| {
-                Some(*other) != node_of(instance) && results.get(instance) == Some(&true)
-            })
+            self.routers
+                .iter()
+                .any(|(other, results)| Some(*other) != node_of(instance) && results.get(instance) == Some(&true))
         })
     }
 
@@ -145,8 +139,7 @@ impl<'a> Reachability<'a> {
             return None;
         }
         // The reason for its removal is still relevant while its last requests finish.
-        let is_leaving = instance.exposure == Exposure::Withdrawn
-            && instance.seen.state == InstanceState::Running;
+        let is_leaving = instance.exposure == Exposure::Withdrawn && instance.seen.state == InstanceState::Running;
         if !is_routed(instance) && !is_leaving {
             return None;
         }
@@ -160,8 +153,7 @@ impl<'a> Reachability<'a> {
         };
         Some(Unreachable {
             from: complaints.iter().take(ROUTERS_NAMED_MAX).copied().collect(),
-            is_replaced: self.is_unreachable(instance)
-                && (was_replaced() || self.has_fallback(state, instance)),
+            is_replaced: self.is_unreachable(instance) && (was_replaced() || self.has_fallback(state, instance)),
         })
     }
 
@@ -170,12 +162,8 @@ impl<'a> Reachability<'a> {
         let complaints = self.complaints.get(&instance.id);
         let complaints = complaints.map_or(0, BTreeSet::len);
         let local = self.routers.get(&instance.node);
-        let no_local_result =
-            local.is_some_and(|results| results.get(&instance.id) != Some(&false));
-        let voters = self
-            .routers
-            .len()
-            .saturating_sub(usize::from(no_local_result));
+        let no_local_result = local.is_some_and(|results| results.get(&instance.id) != Some(&false));
+        let voters = self.routers.len().saturating_sub(usize::from(no_local_result));
         complaints.saturating_mul(2) > voters
     }
 
@@ -183,18 +171,10 @@ impl<'a> Reachability<'a> {
     /// informative. A machine with network problems may not even receive the question.
     fn is_reached(&self, instance: &Instance) -> bool {
         let others = self.routers.iter().filter(|(id, _)| **id != instance.node);
-        let results: Vec<Option<&bool>> = others
-            .map(|(_, results)| results.get(&instance.id))
-            .collect();
-        let count = |answer: bool| {
-            results
-                .iter()
-                .filter(|results| **results == Some(&answer))
-                .count()
-        };
+        let results: Vec<Option<&bool>> = others.map(|(_, results)| results.get(&instance.id)).collect();
+        let count = |answer: bool| results.iter().filter(|results| **results == Some(&answer)).count();
         let reaching = count(true);
-        results.is_empty()
-            || (reaching.saturating_mul(2) >= results.len() && reaching > count(false))
+        results.is_empty() || (reaching.saturating_mul(2) >= results.len() && reaching > count(false))
     }
 
     /// True if a replacement could go to a node that requests reach.
@@ -236,8 +216,7 @@ impl NodeReports {
             .filter(|instance| reach.is_unreachable(instance))
             .map(|instance| instance.node)
             .collect();
-        self.avoided
-            .extend(affected.into_iter().map(|node| (node, now)));
+        self.avoided.extend(affected.into_iter().map(|node| (node, now)));
         self.avoided.retain(|node, at| {
             let node = state.nodes.get(node);
             // A node that has registered since then may have another address.
@@ -251,16 +230,10 @@ impl State {
     /// show where a replacement could go, or because they replace a moving instance.
     pub fn router_probes(&self, reports: &NodeReports) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
         let mut probes = self.suspect_probes(reports);
-        let moving = self
-            .instances
-            .values()
-            .filter(|instance| instance.is_moving && is_routed(instance));
+        let moving = self.instances.values().filter(|instance| instance.is_moving && is_routed(instance));
         for replacement in moving.filter_map(|instance| self.replacement_of(instance)) {
             for router in self.live_routers() {
-                probes
-                    .entry(router.node.id)
-                    .or_default()
-                    .insert(replacement.id);
+                probes.entry(router.node.id).or_default().insert(replacement.id);
             }
         }
         probes
@@ -268,51 +241,29 @@ impl State {
 
     /// The routed instance that is to replace a moving one: the newest of its type.
     fn replacement_of(&self, moving: &Instance) -> Option<&Instance> {
-        let version = self
-            .applications
-            .get(&moving.application)?
-            .versions
-            .get(&moving.version)?;
-        let newer = self
-            .instances_of(version)
-            .filter(|other| other.id > moving.id);
-        newer
-            .filter(|other| other.instance_type == moving.instance_type && is_routed(other))
-            .last()
+        let version = self.applications.get(&moving.application)?.versions.get(&moving.version)?;
+        let newer = self.instances_of(version).filter(|other| other.id > moving.id);
+        newer.filter(|other| other.instance_type == moving.instance_type && is_routed(other)).last()
     }
 
     /// True if a moving instance must keep its requests, because too few routers have confirmed that they can connect to
     /// its replacement. The ports of a new machine may be closed.
-    pub(crate) fn waits_for_replacement(
-        &self,
-        instance: &Instance,
-        node_reports: &NodeReports,
-    ) -> bool {
+    pub(crate) fn waits_for_replacement(&self, instance: &Instance, node_reports: &NodeReports) -> bool {
         if !instance.is_moving {
             return false;
         }
         let Some(replacement) = self.replacement_of(instance) else {
             return false;
         };
-        let others = self
-            .live_routers()
-            .filter(|router| router.node.id != replacement.node);
+        let others = self.live_routers().filter(|router| router.node.id != replacement.node);
         let reports = others.map(|router| Some(&node_reports.routers.get(&router.node.id)?.report));
         // A router of the first protocol version cannot be asked.
-        let reports = reports.filter(|report| {
-            report.is_none_or(|report| report.protocol.supports(Feature::Reachability))
-        });
+        let reports =
+            reports.filter(|report| report.is_none_or(|report| report.protocol.supports(Feature::Reachability)));
         let results: Vec<bool> = reports
-            .map(|report| {
-                report.is_some_and(|report| report.reached.get(&replacement.id) == Some(&true))
-            })
+            .map(|report| report.is_some_and(|report| report.reached.get(&replacement.id) == Some(&true)))
             .collect();
-        results
-            .iter()
-            .filter(|is_reached| **is_reached)
-            .count()
-            .saturating_mul(2)
-            < results.len()
+        results.iter().filter(|is_reached| **is_reached).count().saturating_mul(2) < results.len()
     }
 
     fn suspect_probes(&self, reports: &NodeReports) -> BTreeMap<NodeId, BTreeSet<InstanceId>> {
@@ -320,8 +271,7 @@ impl State {
             return BTreeMap::new();
         }
         let reach = Reachability::of(self, reports, false);
-        let is_live =
-            |router: &&NodeId| reach.routers.contains_key(router) || reach.cut_off.contains(router);
+        let is_live = |router: &&NodeId| reach.routers.contains_key(router) || reach.cut_off.contains(router);
         let results = reports.telling.iter().filter(is_live);
         let results = results.filter_map(|router| reports.routers.get(router));
         let suspect_ids: BTreeSet<InstanceId> = results
@@ -339,10 +289,8 @@ impl State {
                 .filter_map(|node| representative(self, node))
                 .take(FALLBACKS_MAX)
         });
-        let to_probe: BTreeSet<InstanceId> = refuges
-            .map(|instance| instance.id)
-            .chain(suspect_ids.iter().copied())
-            .collect();
+        let to_probe: BTreeSet<InstanceId> =
+            refuges.map(|instance| instance.id).chain(suspect_ids.iter().copied()).collect();
         if suspect_ids.is_empty() {
             return BTreeMap::new();
         }
@@ -358,17 +306,12 @@ fn silent_hearts(reports: &NodeReports) -> BTreeSet<NodeId> {
         return BTreeSet::new();
     };
     let hearts = reports.hearts.iter();
-    hearts
-        .filter(|(_, report)| newest.since(report.at) > HEART_SILENCE_MAX)
-        .map(|(node, _)| *node)
-        .collect()
+    hearts.filter(|(_, report)| newest.since(report.at) > HEART_SILENCE_MAX).map(|(node, _)| *node).collect()
 }
 
 /// True for an instance that routers send requests to.
 fn is_routed(instance: &Instance) -> bool {
-    instance.exposure == Exposure::In
-        && instance.seen.state == InstanceState::Running
-        && instance.seen.port.is_some()
+    instance.exposure == Exposure::In && instance.seen.state == InstanceState::Running && instance.seen.port.is_some()
 }
 
 /// Nodes that could run a replacement for an instance.

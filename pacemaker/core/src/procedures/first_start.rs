@@ -106,21 +106,11 @@ impl LogCommand for ContinueFirstStart {
 }
 
 impl ContinueFirstStart {
-    fn retry(
-        &self,
-        change: &mut Transition<'_>,
-        command: &Define,
-        failure: JobFailure,
-    ) -> Progress {
+    fn retry(&self, change: &mut Transition<'_>, command: &Define, failure: JobFailure) -> Progress {
         match command.apply(change) {
             Ok(outcome) => {
                 change.add_findings(self.job, &self.findings);
-                if let Outcome::Job {
-                    application,
-                    version,
-                    ..
-                } = outcome
-                {
+                if let Outcome::Job { application, version, .. } = outcome {
                     change.retarget(self.job, version);
                     if command.wanted.keep != command.before.keep {
                         let cost = change.state.cost_of_keeping(application);
@@ -156,17 +146,12 @@ fn keeping(paths: &[KeptPath], instead_of: &[KeptPath]) -> PlanItem {
 }
 
 fn not_corrected(rejection: &Rejection) -> PlanItem {
-    PlanItem::notice(format!(
-        "could not correct the first start: {}",
-        rejection.message
-    ))
+    PlanItem::notice(format!("could not correct the first start: {}", rejection.message))
 }
 
 /// The warning for databases that a deployment has found, but could not keep.
 pub fn not_kept(reason: &str) -> PlanItem {
-    PlanItem::warning(format!(
-        "could not keep its data, which the next deployment replaces: {reason}"
-    ))
+    PlanItem::warning(format!("could not keep its data, which the next deployment replaces: {reason}"))
 }
 
 impl State {
@@ -185,22 +170,15 @@ impl State {
 
     /// The deployments that wait for a [correction](Self::correction) or a [visit](Self::due_visit).
     pub fn due_first_starts(&self) -> Vec<JobId> {
-        let is_due = |work: &FirstStart| {
-            matches!(
-                work.stage,
-                FirstStartStage::Correcting(_) | FirstStartStage::Visiting
-            )
-        };
+        let is_due =
+            |work: &FirstStart| matches!(work.stage, FirstStartStage::Correcting(_) | FirstStartStage::Visiting);
         let jobs = self.procedures.keys().copied();
-        jobs.filter(|job| self.first_start(*job).is_some_and(is_due))
-            .collect()
+        jobs.filter(|job| self.first_start(*job).is_some_and(is_due)).collect()
     }
 
     /// The visit that a deployment waits for.
     pub fn due_visit(&self, job: JobId) -> Option<DueVisit> {
-        let work = self
-            .first_start(job)
-            .filter(|work| work.stage == FirstStartStage::Visiting)?;
+        let work = self.first_start(job).filter(|work| work.stage == FirstStartStage::Visiting)?;
         let (application, version) = self.release_of(job)?;
         Some(DueVisit {
             application: application.id,
@@ -236,23 +214,14 @@ impl State {
     ) -> Result<Option<(PlanItem, Define)>, Rejection> {
         let mut wanted = self.definition_of(application);
         wanted.code = Some(version.code());
-        let found = failure
-            .fields
-            .new_databases
-            .iter()
-            .cloned()
-            .collect::<BTreeSet<_>>();
+        let found = failure.fields.new_databases.iter().cloned().collect::<BTreeSet<_>>();
         let paths = version.spec.unkept_among(&found);
         let notice = if !paths.is_empty() {
             wanted.keep.extend(paths.iter().cloned());
             keeping(&paths, &[])
         } else if let Some((name, port)) = self.own_port(application, version, failure) {
             wanted.set(&name, "port", Some(&port.to_string()))?;
-            let option = if name.as_str() == "web" {
-                String::new()
-            } else {
-                format!(" --type {name}")
-            };
+            let option = if name.as_str() == "web" { String::new() } else { format!(" --type {name}") };
             PlanItem::notice(format!(
                 "the application chooses its address itself, so it gets a network of its own, with port {port}; `pm set {}{option} --unset port` undoes this",
                 self.typed(application.id)
@@ -260,10 +229,7 @@ impl State {
         } else {
             return Ok(None);
         };
-        let (workspace, operation) = (
-            self.stub_of(application.workspace)?,
-            Operation::Reuse(version.number),
-        );
+        let (workspace, operation) = (self.stub_of(application.workspace)?, Operation::Reuse(version.number));
         let command = self.define(&workspace, &application.name, wanted, operation)?;
         Ok(Some((notice, command)))
     }
@@ -281,45 +247,22 @@ impl State {
             return None;
         }
         let (id, fields) = (failure.instance?, &failure.fields);
-        let gone = || {
-            application
-                .gone
-                .iter()
-                .find(|gone| gone.id == id)
-                .map(|gone| &gone.instance_type)
-        };
-        let name = self
-            .instances
-            .get(&id)
-            .map(|instance| &instance.instance_type)
-            .or_else(gone)?;
-        let port = fields
-            .other_port
-            .or_else(|| fixed_port(&failure.output_tail));
-        Some((
-            name.clone(),
-            port.or_else(|| fields.is_on_loopback.then_some(ANY_PORT))?,
-        ))
+        let gone = || application.gone.iter().find(|gone| gone.id == id).map(|gone| &gone.instance_type);
+        let name = self.instances.get(&id).map(|instance| &instance.instance_type).or_else(gone)?;
+        let port = fields.other_port.or_else(|| fixed_port(&failure.output_tail));
+        Some((name.clone(), port.or_else(|| fields.is_on_loopback.then_some(ANY_PORT))?))
     }
 }
 
 impl Transition<'_> {
     /// Makes a deployment that has just begun end with an observation of its release.
-    pub(crate) fn observe_deployment(
-        &mut self,
-        outcome: &Outcome,
-        observation: Option<&Observation>,
-    ) {
+    pub(crate) fn observe_deployment(&mut self, outcome: &Outcome, observation: Option<&Observation>) {
         let (&Outcome::Job { job, .. }, Some(observation)) = (outcome, observation) else {
             return;
         };
-        let is_first = self
-            .state
-            .release_of(job)
-            .is_some_and(|(application, version)| {
-                application.current.is_none()
-                    && (observation.is_concluded || version.spec.has_current_plan())
-            });
+        let is_first = self.state.release_of(job).is_some_and(|(application, version)| {
+            application.current.is_none() && (observation.is_concluded || version.spec.has_current_plan())
+        });
         if let Some(record) = self.job(job) {
             record.job.steps.push(waiting_step(StepName::Observe));
         }
@@ -338,8 +281,7 @@ impl Transition<'_> {
         (failure, is_aborted): (Option<JobFailure>, bool),
     ) -> Result<Progress, Rejection> {
         let waiting = || Err(RejectionCode::Busy.with(""));
-        let (Some(record), Some(_)) = (self.state.jobs.get(&job), self.state.release_of(job))
-        else {
+        let (Some(record), Some(_)) = (self.state.jobs.get(&job), self.state.release_of(job)) else {
             return Ok(Progress::Ended(None));
         };
         let failure = match &work.stage {
@@ -366,10 +308,7 @@ impl Transition<'_> {
                     self.retarget(job, current);
                 }
                 let failure = failure.filter(|_| !self.state.has_last_part_succeeded(job));
-                self.add_findings(
-                    job,
-                    &Vec::from_iter(failure.map(|failure| not_kept(&failure.message))),
-                );
+                self.add_findings(job, &Vec::from_iter(failure.map(|failure| not_kept(&failure.message))));
                 return Ok(Progress::Ended(None));
             }
         };
@@ -378,10 +317,7 @@ impl Transition<'_> {
             work.stage = FirstStartStage::Visiting;
             return Ok(Progress::Continued);
         };
-        let has_retries = self
-            .state
-            .job(job)
-            .is_some_and(|job| job.parts.len() < RETRIES_MAX);
+        let has_retries = self.state.job(job).is_some_and(|job| job.parts.len() < RETRIES_MAX);
         let may_help = failure.instance.is_some() || !failure.fields.new_databases.is_empty();
         if !(work.is_first && has_retries && may_help) || is_aborted {
             return Ok(Progress::Ended(Some(failure)));
@@ -397,11 +333,7 @@ impl Transition<'_> {
             return;
         };
         (job.state, job.failure, job.finished) = (JobState::Running, None, None);
-        for step in job
-            .steps
-            .iter_mut()
-            .filter(|step| step.state != JobState::Succeeded)
-        {
+        for step in job.steps.iter_mut().filter(|step| step.state != JobState::Succeeded) {
             if step.state == JobState::Failed {
                 (step.state, step.ended) = (JobState::Running, None);
             } else {
@@ -412,20 +344,12 @@ impl Transition<'_> {
 
     /// Gives the unfinished steps of a job the results that they have had in its last part.
     fn adopt_steps(&mut self, job: JobId) {
-        let last = self
-            .state
-            .job(job)
-            .and_then(|job| self.state.job(*job.parts.last()?));
+        let last = self.state.job(job).and_then(|job| self.state.job(*job.parts.last()?));
         let results = last.map(|part| part.steps.clone()).unwrap_or_default();
-        let steps = self
-            .job(job)
-            .into_iter()
-            .flat_map(|record| &mut record.job.steps);
+        let steps = self.job(job).into_iter().flat_map(|record| &mut record.job.steps);
         for step in steps.filter(|step| step.name != StepName::Observe) {
             match results.iter().find(|result| result.name == step.name) {
-                Some(result)
-                    if (result.state, step.state) != (JobState::Succeeded, JobState::Succeeded) =>
-                {
+                Some(result) if (result.state, step.state) != (JobState::Succeeded, JobState::Succeeded) => {
                     step.clone_from(result);
                 }
                 Some(_) | None => step.state = JobState::Succeeded,

@@ -39,24 +39,15 @@ impl LogCommand for Rebalance {
     const NEEDS: Option<Feature> = Some(Feature::Rebalancing);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(
-            "began to spread the instances evenly",
-        ))
+        Some(AuditMessage::cluster("began to spread the instances evenly"))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let target = VersionTarget::new(CLUSTER, VersionNumber::default());
         if let Some((job, _)) = change.state.rebalancing_job() {
-            return Ok(Outcome::Job {
-                job,
-                application: target.application,
-                version: target.version,
-            });
+            return Ok(Outcome::Job { job, application: target.application, version: target.version });
         }
-        let work = Work::Rebalance(Rebalancing {
-            left: self.moves,
-            moving: None,
-        });
+        let work = Work::Rebalance(Rebalancing { left: self.moves, moving: None });
         let last_job = change.state.counters.job;
         Ok(change.begin_procedure((JobKind::Move, &[StepName::Move]), target, work, last_job))
     }
@@ -65,10 +56,7 @@ impl LogCommand for Rebalance {
 impl ContinueRebalancing {
     fn command(&self) -> Option<MoveInstance> {
         let next = self.next.as_ref()?;
-        Some(MoveInstance {
-            instance: next.instance,
-            to: next.to,
-        })
+        Some(MoveInstance { instance: next.instance, to: next.to })
     }
 }
 
@@ -81,8 +69,7 @@ impl LogCommand for ContinueRebalancing {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         change.within_procedure(self.job, |change, procedure| {
-            let Work::Rebalance(work @ Rebalancing { moving: None, .. }) = &mut procedure.work
-            else {
+            let Work::Rebalance(work @ Rebalancing { moving: None, .. }) = &mut procedure.work else {
                 return Err(stale("another move is in progress"));
             };
             let Some(command) = self.command() else {
@@ -115,15 +102,9 @@ impl State {
     /// The command that continues it. None while a new leader lacks reports, without which nothing seems movable.
     pub fn continue_rebalancing(&self, reports: &NodeReports) -> Option<ContinueRebalancing> {
         let job = self.due_rebalancing()?;
-        let mut hearts = self
-            .nodes
-            .values()
-            .filter(|node| node.has_role(Role::Heart) && node.takes_instances());
+        let mut hearts = self.nodes.values().filter(|node| node.has_role(Role::Heart) && node.takes_instances());
         let is_informed = hearts.all(|node| reports.hearts.contains_key(&node.node.id));
-        is_informed.then(|| ContinueRebalancing {
-            job,
-            next: self.rebalancing(reports).into_iter().next(),
-        })
+        is_informed.then(|| ContinueRebalancing { job, next: self.rebalancing(reports).into_iter().next() })
     }
 }
 
@@ -137,14 +118,8 @@ impl Transition<'_> {
         if failure.is_some() || work.left == 0 && work.moving.is_none() {
             return Ok(Progress::Ended(failure));
         }
-        let progress = work
-            .moving
-            .as_ref()
-            .map(|moving| self.state.move_progress(moving.instance));
-        let Some(moved) = work
-            .moving
-            .take_if(|_| progress != Some(MoveProgress::Moving))
-        else {
+        let progress = work.moving.as_ref().map(|moving| self.state.move_progress(moving.instance));
+        let Some(moved) = work.moving.take_if(|_| progress != Some(MoveProgress::Moving)) else {
             return Err(RejectionCode::Busy.with(""));
         };
         if progress == Some(MoveProgress::Staying) {
@@ -154,11 +129,7 @@ impl Transition<'_> {
                 moved.to,
                 self.state.typed(moved.application)
             );
-            return Ok(Progress::Ended(Some(JobFailure::new(
-                StepName::Move,
-                "move_failed",
-                message,
-            ))));
+            return Ok(Progress::Ended(Some(JobFailure::new(StepName::Move, "move_failed", message))));
         }
         let index = self.index();
         if let Some(record) = self.job(job) {

@@ -45,11 +45,7 @@ impl LogCommand for RestoreData {
             Some(to) => format!("restored `{service}` from `{source}` as of {to}"),
             None => format!("cloned `{service}` from `{source}`"),
         };
-        text.extend(
-            self.copy
-                .iter()
-                .map(|name| format!(" as the copy `{name}`")),
-        );
+        text.extend(self.copy.iter().map(|name| format!(" as the copy `{name}`")));
         Some(AuditMessage::application(self.target.application, text))
     }
 
@@ -57,10 +53,7 @@ impl LogCommand for RestoreData {
         let (id, last_job) = (self.target.application, change.state.counters.job);
         self.check(change.state)?;
         let version = change.state.find_application(id)?.current_or_newest();
-        let target = VersionTarget::new(
-            id,
-            version.map(|version| version.number).unwrap_or_default(),
-        );
+        let target = VersionTarget::new(id, version.map(|version| version.number).unwrap_or_default());
         let mut work = DataRestore {
             target: self.target.clone(),
             source: self.source.clone(),
@@ -75,12 +68,7 @@ impl LogCommand for RestoreData {
             return Err(rejection);
         }
         let steps = [StepName::BackUp, StepName::Restore];
-        Ok(change.begin_procedure(
-            (JobKind::Restore, &steps),
-            target,
-            Work::Restore(work),
-            last_job,
-        ))
+        Ok(change.begin_procedure((JobKind::Restore, &steps), target, Work::Restore(work), last_job))
     }
 }
 
@@ -95,41 +83,31 @@ impl RestoreData {
         match &self.copy {
             Some(name) if source == target => copy_of(target, None, name).check_possible(state),
             None if source != target || self.to.is_some() => Ok(()),
-            Some(_) => Err(RejectionCode::Invalid
-                .with("a copy can only be made next to the service that has the data")),
+            Some(_) => {
+                Err(RejectionCode::Invalid.with("a copy can only be made next to the service that has the data"))
+            }
             None => Err(RejectionCode::Invalid.with("a service cannot be cloned into itself")),
         }
     }
 }
 
 fn copy_of(service: &ServiceReference, backup: Option<u64>, name: &ServiceName) -> CopyBackup {
-    CopyBackup {
-        application: service.application,
-        service: service.service.clone(),
-        backup,
-        name: name.clone(),
-    }
+    CopyBackup { application: service.application, service: service.service.clone(), backup, name: name.clone() }
 }
 
 impl State {
     /// Fails as busy while a service has an order, such as its nightly backup.
     fn wait_for_orders(&self, id: ApplicationId, service: &ServiceName) -> Result<(), Rejection> {
-        wait_until(
-            self.backups_of(id, service)
-                .is_none_or(|backups| backups.wanted.is_none()),
-        )
+        wait_until(self.backups_of(id, service).is_none_or(|backups| backups.wanted.is_none()))
     }
 }
 
 impl Transition<'_> {
     /// Aborts the jobs that are about to replace data of an application, because they would overwrite a later restore.
     pub(super) fn abort_restores_into(&mut self, id: ApplicationId) {
-        let is_pending = |work: &Work| matches!(work, Work::Restore(work) if work.target.application == id && work.copy.is_none());
-        let pending = self
-            .state
-            .procedures
-            .iter()
-            .filter(|(_, procedure)| is_pending(&procedure.work));
+        let is_pending =
+            |work: &Work| matches!(work, Work::Restore(work) if work.target.application == id && work.copy.is_none());
+        let pending = self.state.procedures.iter().filter(|(_, procedure)| is_pending(&procedure.work));
         for job in Vec::from_iter(pending.map(|(job, _)| *job)) {
             self.abort_procedure(job).unwrap_or(Outcome::Done);
         }
@@ -154,20 +132,12 @@ impl Transition<'_> {
     }
 
     fn obtain_backup(&mut self, work: &mut DataRestore) -> Result<(), Rejection> {
-        let ServiceReference {
-            application,
-            service,
-        } = work.source.clone();
+        let ServiceReference { application, service } = work.source.clone();
         if let Some(to) = work.to {
             // A recovery that another job has ordered cannot be a part of this one.
             let backups = self.state.backups_of(application, &service);
             wait_until(backups.is_none_or(|backups| backups.archive.pending_recovery().is_none()))?;
-            OrderRecovery {
-                application,
-                service,
-                to,
-            }
-            .apply(self)?;
+            OrderRecovery { application, service, to }.apply(self)?;
         } else {
             self.state.wait_for_orders(application, &service)?;
             let task = BackupTask::MakeFor(BackupReason::Clone);
@@ -179,27 +149,17 @@ impl Transition<'_> {
 
     fn restore_obtained(&mut self, job: JobId, work: &mut DataRestore) -> Result<(), Rejection> {
         let (source, target) = (&work.source, &work.target);
-        let known = self
-            .state
-            .jobs
-            .get(&job)
-            .and_then(|record| record.story.as_ref()?.backup);
+        let known = self.state.jobs.get(&job).and_then(|record| record.story.as_ref()?.backup);
         let backup = known.or_else(|| match work.to {
-            Some(to) => self
-                .state
-                .recovered(source.application, &source.service, to),
-            None => self
-                .state
-                .backup_for(source.application, &source.service, BackupReason::Clone),
+            Some(to) => self.state.recovered(source.application, &source.service, to),
+            None => self.state.backup_for(source.application, &source.service, BackupReason::Clone),
         });
-        let backup =
-            backup.ok_or_else(|| RejectionCode::Invalid.with("the new backup was deleted"))?;
+        let backup = backup.ok_or_else(|| RejectionCode::Invalid.with("the new backup was deleted"))?;
         if let Some(record) = self.job(job) {
             record.story.get_or_insert_default().backup = Some(backup);
         }
         self.enter_step(job, StepName::Restore);
-        self.state
-            .wait_for_orders(target.application, &target.service)?;
+        self.state.wait_for_orders(target.application, &target.service)?;
         match &work.copy {
             Some(name) => copy_of(target, Some(backup), name).apply(self),
             None => OrderBackup {

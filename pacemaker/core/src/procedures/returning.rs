@@ -43,11 +43,7 @@ impl LogCommand for ReturnToPoint {
     const NEEDS: Option<Feature> = Some(Feature::WholePoints);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let scope = if self.keeps_data {
-            ", without its data"
-        } else {
-            ""
-        };
+        let scope = if self.keeps_data { ", without its data" } else { "" };
         let text = format!("returned to point {}{scope}", self.point);
         Some(AuditMessage::application(self.application, text))
     }
@@ -59,9 +55,7 @@ impl LogCommand for ReturnToPoint {
         let mut work = self.plan(change.state, application, change.now())?;
         // Nothing can start without its data, so the release cannot be tried first.
         let is_missing = !work.sources.is_empty() && change.state.is_missing_data(application);
-        let version = application
-            .current_or_newest()
-            .map(|version| version.number);
+        let version = application.current_or_newest().map(|version| version.number);
         let stopped = is_missing.then_some(Stopped::All);
         change.define_as_point(id, &work, stopped)?;
         change.stop_other_releases(id);
@@ -83,12 +77,8 @@ impl LogCommand for ReturnToPoint {
             .map(|(_, version)| version)
             .or(version);
         let target = VersionTarget::new(id, version.unwrap_or_default());
-        let outcome = change.begin_procedure(
-            (JobKind::Restore, &steps),
-            target,
-            Work::Return(Box::new(work)),
-            last_job,
-        );
+        let outcome =
+            change.begin_procedure((JobKind::Restore, &steps), target, Work::Return(Box::new(work)), last_job);
         if let Outcome::Job { job, .. } = outcome {
             if let Some(record) = change.job(job) {
                 record.job.point = Some(self.point);
@@ -103,27 +93,14 @@ impl LogCommand for ReturnToPoint {
 }
 
 impl ReturnToPoint {
-    fn plan(
-        self,
-        state: &State,
-        application: &Application,
-        now: Timestamp,
-    ) -> Result<Return, Rejection> {
+    fn plan(self, state: &State, application: &Application, now: Timestamp) -> Result<Return, Rejection> {
         let point = state.find_point(application, self.point, now)?;
         let before = state.definition_of(application);
         let wanted = state.definition_at(application, point);
-        let sources = if self.keeps_data {
-            BTreeMap::new()
-        } else {
-            point.services.clone()
-        };
+        let sources = if self.keeps_data { BTreeMap::new() } else { point.services.clone() };
         let is_incomplete = !point.has_definition || !self.keeps_data && !point.deleted.is_empty();
-        if application.current.is_none() || is_incomplete && sources.is_empty() && wanted == before
-        {
-            let reason = format!(
-                "point {} has no earlier release or data that still exists",
-                self.point
-            );
+        if application.current.is_none() || is_incomplete && sources.is_empty() && wanted == before {
+            let reason = format!("point {} has no earlier release or data that still exists", self.point);
             return Err(RejectionCode::Invalid.with(reason));
         }
         for (service, backup) in &sources {
@@ -170,9 +147,7 @@ impl State {
     /// The definition of an application, without the stop that a return ends by itself.
     pub(crate) fn lasting_definition(&self, application: &Application) -> Definition {
         let mut definition = self.definition_of(application);
-        let procedure = application
-            .procedure
-            .and_then(|job| self.procedures.get(&job));
+        let procedure = application.procedure.and_then(|job| self.procedures.get(&job));
         if let Some(Work::Return(work)) = procedure.map(|procedure| &procedure.work) {
             definition.stopped = work.wanted.stopped;
         }
@@ -184,9 +159,7 @@ impl State {
         let job = self.job(job)?;
         let mut kept = self.backups_of(job.application, service)?.kept.iter();
         let replaced = kept.rfind(|backup| {
-            backup.at > job.created
-                && backup.expires.is_some()
-                && (backup.occasion, &backup.copy) == (None, &None)
+            backup.at > job.created && backup.expires.is_some() && (backup.occasion, &backup.copy) == (None, &None)
         })?;
         Some(replaced.number)
     }
@@ -194,17 +167,11 @@ impl State {
     /// Fails if the last release that a job has begun has not become current.
     fn check_released(&self, job: JobId) -> Result<(), Rejection> {
         let parts = self.job(job).into_iter().flat_map(|job| &job.parts);
-        let release = parts
-            .filter_map(|id| self.job(*id))
-            .rfind(|part| part.kind == JobKind::Rollback);
-        release
-            .filter(|part| part.state != JobState::Succeeded)
-            .map_or(Ok(()), |part| {
-                Err(RejectionCode::VersionState.with(format!(
-                    "the release of the point has not become current: `pm why job:{}` says why",
-                    part.id
-                )))
-            })
+        let release = parts.filter_map(|id| self.job(*id)).rfind(|part| part.kind == JobKind::Rollback);
+        release.filter(|part| part.state != JobState::Succeeded).map_or(Ok(()), |part| {
+            Err(RejectionCode::VersionState
+                .with(format!("the release of the point has not become current: `pm why job:{}` says why", part.id)))
+        })
     }
 }
 
@@ -213,11 +180,7 @@ const fn is_failed_start(failure: &JobFailure) -> bool {
     failure.instance.is_some()
         && matches!(
             failure.step,
-            StepName::Register
-                | StepName::Start
-                | StepName::Healthy
-                | StepName::Route
-                | StepName::Promote
+            StepName::Register | StepName::Start | StepName::Healthy | StepName::Route | StepName::Promote
         )
 }
 
@@ -228,16 +191,11 @@ impl Transition<'_> {
         work: &mut Return,
         failure: Option<JobFailure>,
     ) -> Result<Progress, Rejection> {
-        let Some((id, _)) = self
-            .target_of(job)
-            .filter(|(id, _)| self.state.applications.contains_key(id))
-        else {
+        let Some((id, _)) = self.target_of(job).filter(|(id, _)| self.state.applications.contains_key(id)) else {
             return Ok(Progress::Ended(failure));
         };
         match (work.stage, failure) {
-            (ReturnStage::Defining, Some(failure))
-                if is_failed_start(&failure) && !work.sources.is_empty() =>
-            {
+            (ReturnStage::Defining, Some(failure)) if is_failed_start(&failure) && !work.sources.is_empty() => {
                 work.stage = ReturnStage::DefiningStopped;
                 let text = format!(
                     "the earlier release did not start on the present data, so the application is stopped until that is restored: {}",
@@ -259,16 +217,14 @@ impl Transition<'_> {
             (ReturnStage::Restoring | ReturnStage::Starting, Some(failure)) => {
                 wait_until(self.state.find_application(id)?.orders().next().is_none())?;
                 (work.stage, work.cause) = (ReturnStage::RevertingData, Some(failure));
-                let replaced = work.sources.keys().filter_map(|service| {
-                    Some((service.clone(), self.state.replaced_by(job, service)?))
-                });
+                let replaced = work
+                    .sources
+                    .keys()
+                    .filter_map(|service| Some((service.clone(), self.state.replaced_by(job, service)?)));
                 let replaced: BTreeMap<_, _> = replaced.collect();
                 self.restore_together(id, &replaced)?;
             }
-            (
-                ReturnStage::Defining | ReturnStage::DefiningStopped | ReturnStage::Recovering,
-                failure,
-            ) => {
+            (ReturnStage::Defining | ReturnStage::DefiningStopped | ReturnStage::Recovering, failure) => {
                 (work.stage, work.cause) = (ReturnStage::RevertingData, failure);
             }
             (ReturnStage::RevertingData, failure) => {
@@ -286,42 +242,22 @@ impl Transition<'_> {
     }
 
     /// Gives an application the definition of the point. If it is stopped, it stays so until the data is back.
-    fn define_as_point(
-        &mut self,
-        id: ApplicationId,
-        work: &Return,
-        stopped: Option<Stopped>,
-    ) -> Result<(), Rejection> {
-        let wanted = Definition {
-            stopped: stopped.or(work.before.stopped).or(work.wanted.stopped),
-            ..work.wanted.clone()
-        };
-        self.reinstate(
-            id,
-            &wanted,
-            &work.wanted_lenders,
-            format!("returned to point {}", work.point),
-        )
+    fn define_as_point(&mut self, id: ApplicationId, work: &Return, stopped: Option<Stopped>) -> Result<(), Rejection> {
+        let wanted =
+            Definition { stopped: stopped.or(work.before.stopped).or(work.wanted.stopped), ..work.wanted.clone() };
+        self.reinstate(id, &wanted, &work.wanted_lenders, format!("returned to point {}", work.point))
     }
 
     /// Gives both definitions of a return the rules that users have changed since it began, such as a new password.
     fn adopt_changes(&self, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
         let present = self.state.definition_of(self.state.find_application(id)?);
-        work.before = work
-            .before
-            .clone()
-            .with_changes(&work.wanted, present.clone());
+        work.before = work.before.clone().with_changes(&work.wanted, present.clone());
         work.wanted = work.wanted.clone().with_changes(&work.wanted, present);
         Ok(())
     }
 
     /// Replays one archive after the other, and then restores all backups.
-    fn restore_point(
-        &mut self,
-        job: JobId,
-        id: ApplicationId,
-        work: &mut Return,
-    ) -> Result<(), Rejection> {
+    fn restore_point(&mut self, job: JobId, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
         self.enter_step(job, StepName::Restore);
         if self.state.find_application(id)?.warm.is_some() {
             self.stop_warm(id);
@@ -330,25 +266,15 @@ impl Transition<'_> {
         for (service, backup) in &mut work.sources {
             *backup = backup.or_else(|| self.state.recovered(id, service, work.at));
             let Some(number) = *backup else {
-                let order = OrderRecovery {
-                    application: id,
-                    service: service.clone(),
-                    to: work.at,
-                };
+                let order = OrderRecovery { application: id, service: service.clone(), to: work.at };
                 order.apply(self)?;
                 return wait_until(false);
             };
             backups.insert(service.clone(), number);
         }
         let application = self.state.find_application(id)?;
-        let mut others = application
-            .versions
-            .values()
-            .filter(|version| application.current != Some(version.number));
-        wait_until(
-            application.orders().next().is_none()
-                && others.all(|version| self.state.has_no_writers(version)),
-        )?;
+        let mut others = application.versions.values().filter(|version| application.current != Some(version.number));
+        wait_until(application.orders().next().is_none() && others.all(|version| self.state.has_no_writers(version)))?;
         self.restore_together(id, &backups)?;
         // A command that was started after the point would write to the restored data.
         self.end_runs(id);
@@ -357,44 +283,23 @@ impl Transition<'_> {
     }
 
     /// Orders restores of which none replaces its data before all are loaded.
-    fn restore_together(
-        &mut self,
-        id: ApplicationId,
-        backups: &BTreeMap<ServiceName, u64>,
-    ) -> Result<(), Rejection> {
-        let set = Some(BackupSet {
-            number: 0,
-            size: backups.len(),
-            is_for_cluster: false,
-        });
+    fn restore_together(&mut self, id: ApplicationId, backups: &BTreeMap<ServiceName, u64>) -> Result<(), Rejection> {
+        let set = Some(BackupSet { number: 0, size: backups.len(), is_for_cluster: false });
         let mut orders = Vec::new();
         for (service, number) in backups {
             let backup = self.state.backup(id, service, Some(*number))?;
-            orders.push((
-                service.clone(),
-                BackupOrder {
-                    set,
-                    ..BackupOrder::restore(backup)
-                },
-            ));
+            orders.push((service.clone(), BackupOrder { set, ..BackupOrder::restore(backup) }));
         }
         self.restore_set(id, orders)
     }
 
     /// Gives the application the state that it had at the point.
-    fn resume(
-        &mut self,
-        job: JobId,
-        id: ApplicationId,
-        work: &mut Return,
-    ) -> Result<(), Rejection> {
+    fn resume(&mut self, job: JobId, id: ApplicationId, work: &mut Return) -> Result<(), Rejection> {
         let application = self.state.find_application(id)?;
         wait_until(application.job.is_none())?;
         self.state.check_released(job)?;
         // With a database on a new server, it can start only in the release that follows this job.
-        let must_start = application.stopped.is_some()
-            && work.wanted.stopped.is_none()
-            && !application.needs_release;
+        let must_start = application.stopped.is_some() && work.wanted.stopped.is_none() && !application.needs_release;
         let current = application.current;
         work.stage = ReturnStage::Starting;
         if let Some(version) = current {
@@ -402,11 +307,7 @@ impl Transition<'_> {
         }
         if must_start {
             self.enter_step(job, StepName::Start);
-            SetStopped {
-                application: id,
-                is_stopped: false,
-            }
-            .apply(self)?;
+            SetStopped { application: id, is_stopped: false }.apply(self)?;
         }
         self.set_stopped(id, work.wanted.stopped);
         Ok(())
@@ -419,10 +320,7 @@ impl Transition<'_> {
             self.end_and_undo(job, None);
         }
         work.stage = ReturnStage::Reverting;
-        let summary = format!(
-            "went back after the return to point {} had failed",
-            work.point
-        );
+        let summary = format!("went back after the return to point {} had failed", work.point);
         self.reinstate(id, &work.before, &work.lenders_before, summary)
     }
 }
@@ -432,11 +330,8 @@ impl Return {
         // An abort is the cause itself.
         let failure = failure.filter(|failure| failure.code != "aborted");
         if let Some((cause, failure)) = self.cause.as_mut().zip(failure) {
-            cause.message = format!(
-                "{}. Going back has failed too: {}",
-                cause.message.trim_end_matches('.'),
-                failure.message
-            );
+            cause.message =
+                format!("{}. Going back has failed too: {}", cause.message.trim_end_matches('.'), failure.message);
         }
     }
 }

@@ -60,11 +60,7 @@ impl LogCommand for AskApproval {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (now, number) = (change.now(), change.index().0);
-        if change
-            .state
-            .open_request(&self.request.fingerprint, now)
-            .is_some()
-        {
+        if change.state.open_request(&self.request.fingerprint, now).is_some() {
             return Ok(Outcome::Done);
         }
         let mut request = ApprovalRequest::clone(&self.request);
@@ -84,27 +80,16 @@ impl LogCommand for DecideApproval {
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut requests = state.approvals.requests.iter();
-        let ApprovalRequest { scope, view, .. } =
-            requests.find(|request| request.view.number == self.number)?;
-        let verb = if self.login.is_some() {
-            "approved"
-        } else {
-            "rejected"
-        };
+        let ApprovalRequest { scope, view, .. } = requests.find(|request| request.view.number == self.number)?;
+        let verb = if self.login.is_some() { "approved" } else { "rejected" };
         let text = format!("{verb} the request of `{}` to {}", view.by, view.action);
         Some(AuditMessage::new(*scope, text))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let (now, is_meant) = (change.now(), |request: &ApprovalRequest| {
-            request.view.number == self.number
-        });
+        let (now, is_meant) = (change.now(), |request: &ApprovalRequest| request.view.number == self.number);
         let Some(login) = &self.login else {
-            change
-                .state
-                .approvals
-                .requests
-                .retain(|request| !is_meant(request));
+            change.state.approvals.requests.retain(|request| !is_meant(request));
             return Ok(Outcome::Done);
         };
         let (name, _) = login.authenticate(change.state, now)?;
@@ -112,16 +97,13 @@ impl LogCommand for DecideApproval {
             return Err(RejectionCode::Invalid.with(format!("`{name}` is not an approver")));
         }
         if !change.state.open_requests(now).any(is_meant) {
-            return Err(stale(
-                "this request has expired, or was rejected or carried out",
-            ));
+            return Err(stale("this request has expired, or was rejected or carried out"));
         }
         // This uses up the code of the second factor, or the statement of the provider.
         login.apply(change)?;
         let mut requests = change.state.approvals.requests.iter_mut();
         if let Some(request) = requests.find(|request| is_meant(request)) {
-            (request.view.approved_by, request.view.expires) =
-                (Some(name), now.after(APPROVAL_TTL));
+            (request.view.approved_by, request.view.expires) = (Some(name), now.after(APPROVAL_TTL));
         }
         Ok(Outcome::Done)
     }
@@ -138,9 +120,7 @@ impl LogCommand for UseApproval {
         let now = change.now();
         let mut requests = change.state.approvals.requests.iter_mut();
         let request = requests.find(|request| request.allows(self, now));
-        request
-            .ok_or_else(|| stale("the request is not approved"))?
-            .used_by = Some(self.key.clone());
+        request.ok_or_else(|| stale("the request is not approved"))?.used_by = Some(self.key.clone());
         Ok(Outcome::Done)
     }
 }
@@ -150,10 +130,7 @@ impl ApprovalRequest {
         self.fingerprint == repetition.fingerprint
             && self.view.approved_by.is_some()
             && now < self.view.expires
-            && self
-                .used_by
-                .as_ref()
-                .is_none_or(|key| *key == repetition.key)
+            && self.used_by.as_ref().is_none_or(|key| *key == repetition.key)
     }
 }
 
@@ -173,24 +150,19 @@ impl State {
             let name = detail.strip_prefix("approvers: ");
             name.is_some_and(|name| name.parse().ok().as_ref() == Some(user))
         };
-        self.open_requests(now)
-            .any(|request| match &request.proposed_approvers {
-                Some(users) => users.contains(user),
-                None => request.view.details.iter().any(is_named),
-            })
+        self.open_requests(now).any(|request| match &request.proposed_approvers {
+            Some(users) => users.contains(user),
+            None => request.view.details.iter().any(is_named),
+        })
     }
 
     /// The open request with this digest.
     pub fn open_request(&self, fingerprint: &Digest, now: Timestamp) -> Option<&ApprovalRequest> {
-        self.open_requests(now)
-            .find(|request| request.fingerprint == *fingerprint)
+        self.open_requests(now).find(|request| request.fingerprint == *fingerprint)
     }
 
     /// True if this repetition of a request may be carried out.
     pub fn is_approved(&self, repetition: &UseApproval, now: Timestamp) -> bool {
-        self.approvals
-            .requests
-            .iter()
-            .any(|request| request.allows(repetition, now))
+        self.approvals.requests.iter().any(|request| request.allows(repetition, now))
     }
 }

@@ -26,28 +26,19 @@ impl Backups {
 impl State {
     /// The packages of all points.
     pub(crate) fn point_packages(&self) -> impl Iterator<Item = &PackageReference> {
-        let protections = self
-            .applications
-            .values()
-            .flat_map(|application| &application.protection);
+        let protections = self.applications.values().flat_map(|application| &application.protection);
         let owned = protections.flat_map(|protection| protection.definitions.values());
         owned.flat_map(|owned| owned.definition.packages())
     }
 
     /// The bytes that are stored only for points. Equal backups are stored once.
     fn bytes_of_points(&self) -> u64 {
-        let backups = self.backups().filter(|backup| {
-            backup.place == BackupLocation::Pacemakers && backup.by.as_deref() == Some(POINT_AUTHOR)
-        });
-        let stored = backups
-            .map(|backup| &backup.content)
-            .chain(self.point_packages());
-        let mut sizes: BTreeMap<_, _> = stored
-            .map(|content| (&content.digest, content.size))
-            .collect();
-        let releases = self
-            .protected()
-            .flat_map(|application| application.versions.values());
+        let backups = self
+            .backups()
+            .filter(|backup| backup.place == BackupLocation::Pacemakers && backup.by.as_deref() == Some(POINT_AUTHOR));
+        let stored = backups.map(|backup| &backup.content).chain(self.point_packages());
+        let mut sizes: BTreeMap<_, _> = stored.map(|content| (&content.digest, content.size)).collect();
+        let releases = self.protected().flat_map(|application| application.versions.values());
         for package in releases.flat_map(Version::packages) {
             sizes.remove(&package.digest);
         }
@@ -56,32 +47,19 @@ impl State {
 
     /// The bytes that further backups for points may take. None if backups go to a bucket.
     pub(super) fn room_for_backups(&self, disk: DiskFill) -> Option<u64> {
-        let next_round = self
-            .all_backups()
-            .map(|(_, _, backups)| backups.last_size());
-        let reserve = next_round.fold(
-            percent_of(disk, POINTS_LEAVE_FREE_PERCENT),
-            u64::saturating_add,
-        );
+        let next_round = self.all_backups().map(|(_, _, backups)| backups.last_size());
+        let reserve = next_round.fold(percent_of(disk, POINTS_LEAVE_FREE_PERCENT), u64::saturating_add);
         let budget = percent_of(disk, POINTS_DISK_PERCENT).saturating_sub(self.bytes_of_points());
         let room = budget.min(disk.free.saturating_sub(reserve));
         self.buckets.current.is_none().then_some(room)
     }
 
     /// The reason why no point may keep the package of the current release, unless one does so already.
-    pub(super) fn lacks_room_for_package(
-        &self,
-        application: &Application,
-        disk: DiskFill,
-    ) -> Option<String> {
+    pub(super) fn lacks_room_for_package(&self, application: &Application, disk: DiskFill) -> Option<String> {
         let mut packages = application.current_version()?.own_packages();
         let is_new = packages.any(|package| self.point_packages().all(|kept| kept != package));
         let budget = percent_of(disk, POINTS_DISK_PERCENT);
-        (is_new && self.bytes_of_points() > budget).then(|| {
-            format!(
-                "the points of the last week take more than their {} of disk space",
-                ByteSize(budget)
-            )
-        })
+        (is_new && self.bytes_of_points() > budget)
+            .then(|| format!("the points of the last week take more than their {} of disk space", ByteSize(budget)))
     }
 }

@@ -27,27 +27,13 @@ fn runs_other_programs(before: &Definition, wanted: &Definition) -> bool {
     let mut types = wanted.types();
     let mut crons = wanted.crons.iter();
     before.code.as_ref().map(content) != wanted.code.as_ref().map(content)
-        || types.any(|new| {
-            before
-                .types()
-                .all(|old| (&old.name, &old.runtime) != (&new.name, &new.runtime))
-        })
+        || types.any(|new| before.types().all(|old| (&old.name, &old.runtime) != (&new.name, &new.runtime)))
         || crons.any(|(key, cron)| before.crons.get(key) != Some(cron))
 }
 
 fn summarize(before: &Definition, wanted: &Definition) -> Option<String> {
-    let is_new = |code: &&Code| {
-        before
-            .code
-            .as_ref()
-            .is_none_or(|old| old.source != code.source)
-    };
-    match wanted
-        .code
-        .as_ref()
-        .filter(is_new)
-        .map(|code| &code.revision)
-    {
+    let is_new = |code: &&Code| before.code.as_ref().is_none_or(|old| old.source != code.source);
+    match wanted.code.as_ref().filter(is_new).map(|code| &code.revision) {
         Some(Some(revision)) => Some(format!("deployed commit {:.8}", revision.commit)),
         Some(None) => Some("deployed other code".to_owned()),
         None => (before != wanted).then(|| before.summarize(wanted)),
@@ -58,11 +44,7 @@ impl State {
     /// The points that are needed before this state becomes `after`, by their protected applications.
     pub fn points_before(&self, after: &Self) -> BTreeMap<ApplicationId, NeededPoint> {
         let mut points = BTreeMap::new();
-        for new in after
-            .applications
-            .values()
-            .filter(|new| new.changed > self.applied || new.protection.is_some())
-        {
+        for new in after.applications.values().filter(|new| new.changed > self.applied || new.protection.is_some()) {
             let old = self.applications.get(&new.id);
             let Some(point) = old.and_then(|old| self.point_before(old, after, new)) else {
                 continue;
@@ -73,46 +55,27 @@ impl State {
                 } else if point.depth == PointDepth::Exact {
                     // Its point can only rewind the data, which would not undo the other application's setting.
                     let summary = Some(format!("changed `{}`, which uses its data", new.name));
-                    points.entry(id).or_insert(NeededPoint {
-                        depth: PointDepth::Exact,
-                        summary,
-                    });
+                    points.entry(id).or_insert(NeededPoint { depth: PointDepth::Exact, summary });
                 }
             }
         }
         points
     }
 
-    fn point_before(
-        &self,
-        old: &Application,
-        after: &Self,
-        new: &Application,
-    ) -> Option<NeededPoint> {
+    fn point_before(&self, old: &Application, after: &Self, new: &Application) -> Option<NeededPoint> {
         let job = after.running_job(new).map(|record| &record.job);
-        let job = job.filter(|job| {
-            Some(job.id) != old.job && ![JobKind::Stop, JobKind::Deregister].contains(&job.kind)
-        });
-        let canary = new
-            .rules
-            .trial
-            .filter(|trial| old.rules.trial != Some(*trial));
-        let started = job
-            .map(|job| job.version_number)
-            .or_else(|| canary.map(|trial| trial.version));
+        let job =
+            job.filter(|job| Some(job.id) != old.job && ![JobKind::Stop, JobKind::Deregister].contains(&job.kind));
+        let canary = new.rules.trial.filter(|trial| old.rules.trial != Some(*trial));
+        let started = job.map(|job| job.version_number).or_else(|| canary.map(|trial| trial.version));
         let started = started.and_then(|number| new.versions.get(&number));
         let before = self.definition_of(old);
-        let wanted = started
-            .into_iter()
-            .fold(after.definition_of(new), Definition::rolled_back);
+        let wanted = started.into_iter().fold(after.definition_of(new), Definition::rolled_back);
         let returned = after.return_of(new).filter(|_| old.procedure.is_none());
         let replaces_data = returned.is_some_and(|(_, has_data)| has_data)
             || after.transfers.contains_key(&new.id) && !self.transfers.contains_key(&new.id);
         // A setting runs the release commands too, but on data that they have already migrated.
-        let migrates = wanted
-            .services
-            .iter()
-            .any(|service| !before.services.contains(service))
+        let migrates = wanted.services.iter().any(|service| !before.services.contains(service))
             && job.is_some_and(|job| job.steps.iter().any(|step| step.name == StepName::Release));
         let depth = if replaces_data || migrates || runs_other_programs(&before, &wanted) {
             PointDepth::Exact
@@ -122,45 +85,26 @@ impl State {
             (before != wanted).then_some(PointDepth::Definition)?
         };
         let summary = returned.map(|(number, _)| format!("returned to point {number}"));
-        Some(NeededPoint {
-            depth,
-            summary: summary.or_else(|| summarize(&before, &wanted)),
-        })
+        Some(NeededPoint { depth, summary: summary.or_else(|| summarize(&before, &wanted)) })
     }
 
     /// A protected application that would lose a value of its workspace. No undo could give it back for good, because
     /// that would change what the other applications get.
-    pub fn loses_workspace_value(
-        &self,
-        stub: &WorkspaceStub,
-        change: &WorkspaceChange,
-    ) -> Option<ApplicationId> {
+    pub fn loses_workspace_value(&self, stub: &WorkspaceStub, change: &WorkspaceChange) -> Option<ApplicationId> {
         let workspace = self.workspace_by_stub(stub)?;
         let is_lost = |(name, value)| {
-            workspace.secrets.contains(name)
-                || workspace
-                    .variables
-                    .get(name)
-                    .is_some_and(|old| Some(old) != value)
+            workspace.secrets.contains(name) || workspace.variables.get(name).is_some_and(|old| Some(old) != value)
         };
-        let variables = change
-            .variables
-            .iter()
-            .map(|(name, value)| (name, value.as_ref()));
+        let variables = change.variables.iter().map(|(name, value)| (name, value.as_ref()));
         let mut all = variables.chain(change.secrets.keys().map(|name| (name, None)));
-        let inside = self
-            .protected()
-            .find(|application| application.workspace == workspace.id)?;
+        let inside = self.protected().find(|application| application.workspace == workspace.id)?;
         all.any(is_lost).then_some(inside.id)
     }
 
     /// A protected application whose approvals are announced on a channel that is shared, or is an approver's.
     pub fn announced_on(&self, id: ChannelId) -> Option<ApplicationId> {
         let channel = &self.notifications.channels.get(&id)?.subscription;
-        let is_read = channel
-            .user
-            .as_ref()
-            .is_none_or(|user| self.is_approver(user));
+        let is_read = channel.user.as_ref().is_none_or(|user| self.is_approver(user));
         let mut ids = self.protected().map(|application| application.id);
         ids.find(|id| is_read && self.covers(channel.scope, Scope::Application(*id)))
     }

@@ -63,9 +63,8 @@ impl State {
     /// The point that [`MarkPoint`] would make now. With a gap, it makes none.
     pub fn plan_mark(&self, id: ApplicationId, now: Timestamp) -> PointPlan {
         let application = self.applications.get(&id);
-        let mut plan = application.map_or_else(PointPlan::default, |application| {
-            self.plan_data(application, None, now)
-        });
+        let mut plan =
+            application.map_or_else(PointPlan::default, |application| self.plan_data(application, None, now));
         for gap in &mut plan.gaps {
             gap.service = None;
         }
@@ -74,12 +73,7 @@ impl State {
 }
 
 impl Application {
-    fn add_mark(
-        &mut self,
-        at: Timestamp,
-        services: BTreeMap<ServiceName, Option<u64>>,
-        before: &str,
-    ) {
+    fn add_mark(&mut self, at: Timestamp, services: BTreeMap<ServiceName, Option<u64>>, before: &str) {
         let Some(protection) = &mut self.protection else {
             return;
         };
@@ -89,13 +83,10 @@ impl Application {
         let before = truncate(before, 2 * NAME_MAX_CHARACTERS);
         let is_full = points.len() >= MARKS_MAX;
         // Without an archive or a new release, another point would restore the same.
-        let is_same = |last: &ReturnPoint| {
-            last.release == self.current && services.values().all(Option::is_some)
-        };
+        let is_same = |last: &ReturnPoint| last.release == self.current && services.values().all(Option::is_some);
         match points.last_mut() {
             Some(last)
-                if last.services == services
-                    && (is_full || is_same(last) && at.since(last.at) < RECENT_BACKUP) =>
+                if last.services == services && (is_full || is_same(last) && at.since(last.at) < RECENT_BACKUP) =>
             {
                 last.before.push(before);
                 last.before.dedup();
@@ -116,12 +107,7 @@ impl Application {
     pub(crate) fn is_kept_for_point(&self, release: VersionNumber) -> bool {
         let day = |point: &ReturnPoint| point.at.0.checked_div(DAY.0);
         let all = self.protection.iter();
-        let days = all.flat_map(|protection| {
-            protection
-                .points
-                .chunk_by(|earlier, later| day(earlier) == day(later))
-        });
-        days.filter_map(<[ReturnPoint]>::first)
-            .any(|first| first.release == Some(release) && !first.has_definition)
+        let days = all.flat_map(|protection| protection.points.chunk_by(|earlier, later| day(earlier) == day(later)));
+        days.filter_map(<[ReturnPoint]>::first).any(|first| first.release == Some(release) && !first.has_definition)
     }
 }

@@ -99,37 +99,25 @@ impl PointPlan {
 
     fn add_gap(&mut self, service: Option<&ServiceName>, reason: String, handling: GapHandling) {
         let service = service.cloned();
-        self.gaps.push(PointGap {
-            service,
-            reason,
-            handling,
-        });
+        self.gaps.push(PointGap { service, reason, handling });
     }
 }
 
 impl Protection {
     /// The consequence of a limit. Protections from before the limits must keep working without a person.
     const fn at_limit(&self) -> GapHandling {
-        if self.accepted.is_some() {
-            GapHandling::Wait
-        } else {
-            GapHandling::Warn
-        }
+        if self.accepted.is_some() { GapHandling::Wait } else { GapHandling::Warn }
     }
 
     /// The limit that leaves no room for another point.
     fn reached_limit(&self) -> Option<String> {
         let bytes = self.definitions.values().map(|owned| owned.bytes);
         if self.points.len() >= POINTS_MAX {
-            Some(format!(
-                "there are {POINTS_MAX} points from the last week, which is the limit"
-            ))
+            Some(format!("there are {POINTS_MAX} points from the last week, which is the limit"))
         } else {
             (bytes.fold(0, u64::saturating_add) >= POINT_DEFINITIONS_MAX_BYTES).then(|| {
                 let limit = ByteSize(POINT_DEFINITIONS_MAX_BYTES);
-                format!(
-                    "the definitions of the last week's points have {limit}, which is the limit"
-                )
+                format!("the definitions of the last week's points have {limit}, which is the limit")
             })
         }
     }
@@ -141,10 +129,7 @@ impl Backups {
         let last = self.real_backups().next_back()?;
         let is_outdated = self.replaced_at.is_some_and(|at| last.at < at);
         let is_new = match since {
-            Some(since) => last
-                .reading
-                .as_ref()
-                .is_some_and(|reading| since <= reading.began),
+            Some(since) => last.reading.as_ref().is_some_and(|reading| since <= reading.began),
             None => now.since(last.at) <= RECENT_BACKUP,
         };
         (is_new && !is_outdated).then_some(last)
@@ -155,21 +140,14 @@ impl State {
     /// The point that a request would get now.
     pub fn plan_point(&self, request: &PointRequest, now: Timestamp) -> PointPlan {
         let application = self.applications.get(&request.application);
-        let Some((application, protection)) =
-            application.and_then(|found| Some((found, found.protection.as_ref()?)))
+        let Some((application, protection)) = application.and_then(|found| Some((found, found.protection.as_ref()?)))
         else {
             return PointPlan::default();
         };
         let mut plan = PointPlan::default();
         let limit = protection.reached_limit();
-        if let Some(limit) =
-            limit.or_else(|| self.lacks_room_for_package(application, request.disk?))
-        {
-            plan.add_gap(
-                None,
-                format!("it would have no point: {limit}"),
-                protection.at_limit(),
-            );
+        if let Some(limit) = limit.or_else(|| self.lacks_room_for_package(application, request.disk?)) {
+            plan.add_gap(None, format!("it would have no point: {limit}"), protection.at_limit());
             return plan;
         }
         let since = match request.depth {
@@ -184,28 +162,17 @@ impl State {
         }
         for service in self.services_without_backups(application) {
             let accepted = protection.accepted.as_ref();
-            let is_accepted =
-                since.is_none() || accepted.is_none_or(|names| names.contains(&service));
-            let handling = if is_accepted {
-                GapHandling::Accept
-            } else {
-                GapHandling::Wait
-            };
-            let reason = format!(
-                "its point would lack `{service}`, which has no backups; an approval accepts that for good"
-            );
+            let is_accepted = since.is_none() || accepted.is_none_or(|names| names.contains(&service));
+            let handling = if is_accepted { GapHandling::Accept } else { GapHandling::Wait };
+            let reason =
+                format!("its point would lack `{service}`, which has no backups; an approval accepts that for good");
             plan.add_gap(Some(&service), reason, handling);
         }
         plan
     }
 
     /// The part of a plan that is about the services with backups.
-    pub(super) fn plan_data(
-        &self,
-        application: &Application,
-        since: Option<Timestamp>,
-        now: Timestamp,
-    ) -> PointPlan {
+    pub(super) fn plan_data(&self, application: &Application, since: Option<Timestamp>, now: Timestamp) -> PointPlan {
         let (id, mut plan) = (application.id, PointPlan::default());
         for service in application.services.iter().map(|service| &service.name) {
             if !self.is_part_of_points(application, service) {
@@ -219,14 +186,10 @@ impl State {
                 plan.services.insert(service.clone(), None);
             } else if let Some(backup) = backups.and_then(|backups| backups.usable(since, now)) {
                 plan.services.insert(service.clone(), Some(backup.number));
-            } else if has_backup
-                && (self.is_out_of_reach(application, service) || self.is_dropped(id, service))
-            {
+            } else if has_backup && (self.is_out_of_reach(application, service) || self.is_dropped(id, service)) {
                 // Its data no longer changes.
             } else if let Some(reason) = self.backup_obstacle(application, service, now) {
-                let reason = format!(
-                    "its point would lack `{service}`, which could not be backed up: {reason}"
-                );
+                let reason = format!("its point would lack `{service}`, which could not be backed up: {reason}");
                 plan.add_gap(Some(service), reason, GapHandling::Wait);
             } else if backups.is_some_and(|backups| backups.wanted.is_some())
                 || self.is_moving(application, service)
@@ -241,21 +204,12 @@ impl State {
     }
 
     /// Turns the backups that do not fit into the budget into gaps.
-    fn fit_backups(
-        &self,
-        application: &Application,
-        plan: &mut PointPlan,
-        disk: DiskFill,
-        handling: GapHandling,
-    ) {
+    fn fit_backups(&self, application: &Application, plan: &mut PointPlan, disk: DiskFill, handling: GapHandling) {
         let Some(mut room) = self.room_for_backups(disk) else {
             return;
         };
         for service in std::mem::take(&mut plan.to_back_up) {
-            let size = application
-                .backups
-                .get(&service)
-                .map_or(0, Backups::last_size);
+            let size = application.backups.get(&service).map_or(0, Backups::last_size);
             if let Some(rest) = room.checked_sub(size) {
                 room = rest;
                 plan.to_back_up.push(service);
@@ -276,16 +230,11 @@ impl State {
     }
 
     /// The services of the current release whose data no point has, such as a cache.
-    pub(super) fn services_without_backups(
-        &self,
-        application: &Application,
-    ) -> BTreeSet<ServiceName> {
+    pub(super) fn services_without_backups(&self, application: &Application) -> BTreeSet<ServiceName> {
         let used = application.current_services();
-        used.filter(|service| {
-            service.has_data() && !self.is_part_of_points(application, &service.name)
-        })
-        .map(|service| service.name.clone())
-        .collect()
+        used.filter(|service| service.has_data() && !self.is_part_of_points(application, &service.name))
+            .map(|service| service.name.clone())
+            .collect()
     }
 
     /// False for a service that has no backups, for a cache, and for one that no release has used yet.
@@ -293,51 +242,31 @@ impl State {
         let kind = self.kind_by_name(application, service);
         let is_cache = kind.is_some_and(|kind| exported_data(kind.as_str()) == ExportedData::All)
             && self.schedule_of(application, service).is_none();
-        let mut tried = application
-            .versions
-            .values()
-            .filter(|version| !version.is_untried);
+        let mut tried = application.versions.values().filter(|version| !version.is_untried);
         let was_used = application.backups.contains_key(service)
-            || tried.any(|version| {
-                version
-                    .spec
-                    .services
-                    .iter()
-                    .any(|used| used.name == *service)
-            });
+            || tried.any(|version| version.spec.services.iter().any(|used| used.name == *service));
         was_used && !is_cache && self.check_backed_up(application, service).is_ok()
     }
 
     /// True for a service that was detached so long ago that no release has its credentials.
     fn is_out_of_reach(&self, application: &Application, service: &ServiceName) -> bool {
-        self.check_not_lost(application, service).is_ok()
-            && !self.can_back_up(application.id, service)
+        self.check_not_lost(application, service).is_ok() && !self.can_back_up(application.id, service)
     }
 
     fn is_archiving(&self, id: ApplicationId, service: &ServiceName, now: Timestamp) -> bool {
-        self.archive_view(id, service, now)
-            .is_ok_and(|archive| archive.reaches_now())
+        self.archive_view(id, service, now).is_ok_and(|archive| archive.reaches_now())
     }
 
-    fn backup_obstacle(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-        now: Timestamp,
-    ) -> Option<String> {
+    fn backup_obstacle(&self, application: &Application, service: &ServiceName, now: Timestamp) -> Option<String> {
         if let Err(lost) = self.check_not_lost(application, service) {
             return Some(lost.message);
         }
         if !self.can_back_up(application.id, service) {
             return Some("no current release uses it".to_owned());
         }
-        let ended = application
-            .backups
-            .get(service)
-            .and_then(|backups| backups.ended.as_ref());
+        let ended = application.backups.get(service).and_then(|backups| backups.ended.as_ref());
         let failed = ended.filter(|ended| now.since(ended.at) < FAILURE_REMEMBERED);
         let failed = failed.filter(|ended| ended.task == Some(OrderView::BackUp));
-        self.silent_machine(application, service)
-            .or_else(|| failed?.failure.clone())
+        self.silent_machine(application, service).or_else(|| failed?.failure.clone())
     }
 }

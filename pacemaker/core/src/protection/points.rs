@@ -57,56 +57,35 @@ impl MakePoint {
     fn note_waiting(&self, change: &mut Transition<'_>) {
         let (id, now) = (&self.request.id, change.now());
         let application = change.application(self.request.application);
-        let Some(protection) = application.and_then(|application| application.protection.as_mut())
-        else {
+        let Some(protection) = application.and_then(|application| application.protection.as_mut()) else {
             return;
         };
         let since = protection.waiting_since(id, now).unwrap_or(now);
         let waiting = &mut protection.waiting;
         waiting.retain(|other| other.id != *id && other.is_alive(now));
-        waiting.push(WaitingRequest {
-            id: id.clone(),
-            since,
-            seen: now,
-        });
+        waiting.push(WaitingRequest { id: id.clone(), since, seen: now });
         waiting.drain(..waiting.len().saturating_sub(WAITING_REQUESTS_MAX));
     }
 
-    fn add_point(
-        &self,
-        change: &mut Transition<'_>,
-        plan: PointPlan,
-        before: &str,
-    ) -> Result<(), Rejection> {
+    fn add_point(&self, change: &mut Transition<'_>, plan: PointPlan, before: &str) -> Result<(), Rejection> {
         let (state, id, at) = (&*change.state, self.request.application, change.now());
         let application = state.find_application(id)?;
-        let definition = OwnedDefinition::new(
-            state.lasting_definition(application),
-            application.borrowed.clone(),
-        );
+        let definition = OwnedDefinition::new(state.lasting_definition(application), application.borrowed.clone());
         let uncovered = state.services_without_backups(application);
-        let backups = plan
-            .services
-            .iter()
-            .filter_map(|(service, number)| state.backup(id, service, Some((*number)?)).ok());
+        let backups =
+            plan.services.iter().filter_map(|(service, number)| state.backup(id, service, Some((*number)?)).ok());
         let point = ReturnPoint {
             at,
             release: application.current,
             data_at: backups.map(|backup| backup.data_time()).min(),
             services: plan.services,
-            lacks: plan
-                .gaps
-                .into_iter()
-                .filter_map(|gap| gap.service)
-                .collect(),
+            lacks: plan.gaps.into_iter().filter_map(|gap| gap.service).collect(),
             has_definition: true,
             is_setting: self.request.depth != PointDepth::Exact,
             before: vec![truncate(before, 2 * NAME_MAX_CHARACTERS)],
             ..ReturnPoint::default()
         };
-        let protection = change
-            .application(id)
-            .and_then(|application| application.protection.as_mut());
+        let protection = change.application(id).and_then(|application| application.protection.as_mut());
         let protection = protection.ok_or_else(|| stale("the protection has ended"))?;
         let number = protection.next_number();
         if protection.definition_at(number) != Some(&definition) {
@@ -117,9 +96,7 @@ impl MakePoint {
         {
             *accepted = uncovered;
         }
-        protection
-            .waiting
-            .retain(|other| other.id != self.request.id);
+        protection.waiting.retain(|other| other.id != self.request.id);
         protection.last = number;
         protection.points.push(ReturnPoint { number, ..point });
         Ok(())
@@ -141,14 +118,11 @@ impl Transition<'_> {
         }
         let now = self.now();
         let application = self.state.applications.get_mut(&id);
-        let Some(protection) = application.and_then(|application| application.protection.as_mut())
-        else {
+        let Some(protection) = application.and_then(|application| application.protection.as_mut()) else {
             return;
         };
         protection.last = protection.next_number().saturating_sub(1);
-        protection
-            .points
-            .retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
+        protection.points.retain(|point| now.since(point.at) <= PROTECTED_PERIOD);
         let Some(oldest) = protection.points.first().map(|point| point.number) else {
             return protection.definitions.clear();
         };
@@ -161,22 +135,9 @@ impl Transition<'_> {
 impl Application {
     /// Removes a service from the points whose backup or archive is being deleted. A later service with its name has
     /// another archive, and uses the same numbers for other backups.
-    pub(crate) fn remove_from_points(
-        &mut self,
-        service: &ServiceName,
-        is_deleted: impl Fn(Option<u64>) -> bool,
-    ) {
-        for point in self
-            .protection
-            .iter_mut()
-            .flat_map(|protection| &mut protection.points)
-        {
-            if point
-                .services
-                .get(service)
-                .copied()
-                .is_some_and(&is_deleted)
-            {
+    pub(crate) fn remove_from_points(&mut self, service: &ServiceName, is_deleted: impl Fn(Option<u64>) -> bool) {
+        for point in self.protection.iter_mut().flat_map(|protection| &mut protection.points) {
+            if point.services.get(service).copied().is_some_and(&is_deleted) {
                 point.services.remove(service);
                 point.deleted.insert(service.clone());
             }

@@ -152,17 +152,14 @@ impl Policy {
                 Some(Self::Waits(Subject::Cluster))
             } else {
                 // What only administrators may read can be a key.
-                (method == "GET" && !matches!(access, Access::User(UserRole::Admin)))
-                    .then_some(Self::Free)
+                (method == "GET" && !matches!(access, Access::User(UserRole::Admin))).then_some(Self::Free)
             }
         })
     }
 
     /// The listed endpoints, each with its policy, method and path.
     pub fn listed() -> impl Iterator<Item = (Self, (&'static str, &'static str))> {
-        POLICIES
-            .iter()
-            .flat_map(|(policy, endpoints)| endpoints.iter().map(|endpoint| (*policy, *endpoint)))
+        POLICIES.iter().flat_map(|(policy, endpoints)| endpoints.iter().map(|endpoint| (*policy, *endpoint)))
     }
 
     /// Its name in the OpenAPI document.

@@ -11,8 +11,8 @@ use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, HOME, InstanceTypeSpec, ServiceSpec, VersionSpec};
 use common::assignment::{PackageReference, ServiceCredentials};
 use common::id::{
-    ApplicationId, ApplicationName, Generation, HostPattern, InstanceId, InstanceTypeName, JobId,
-    NodeId, ServiceName, VersionId, VersionNumber, WorkspaceId,
+    ApplicationId, ApplicationName, Generation, HostPattern, InstanceId, InstanceTypeName, JobId, NodeId, ServiceName,
+    VersionId, VersionNumber, WorkspaceId,
 };
 use common::instance::GoneInstance;
 use common::manifest::overrides::Overrides;
@@ -303,11 +303,7 @@ pub struct Version {
     pub credentials: Option<ServiceCredentials>,
     /// False for a version that was deployed before applications had sandboxes (`heart::sandbox`). It still runs
     /// without one.
-    #[serde(
-        rename = "has_house",
-        default,
-        skip_serializing_if = "std::ops::Not::not"
-    )]
+    #[serde(rename = "has_house", default, skip_serializing_if = "std::ops::Not::not")]
     pub has_sandbox: bool,
     /// The variables that were set by command, which override those of the manifest.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
@@ -350,9 +346,7 @@ pub struct Version {
 impl Application {
     /// The orders of its services that are in progress.
     pub fn orders(&self) -> impl Iterator<Item = &BackupOrder> {
-        self.backups
-            .values()
-            .filter_map(|backups| backups.wanted.as_ref())
+        self.backups.values().filter_map(|backups| backups.wanted.as_ref())
     }
 
     /// The job that other changes must wait for.
@@ -375,15 +369,12 @@ impl Application {
 
     /// True if no one-off command, cron or work on its data is in progress.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.runs.is_empty()
-            && self.orders().next().is_none()
-            && self.crons.values().all(|cron| cron.live.is_empty())
+        self.runs.is_empty() && self.orders().next().is_none() && self.crons.values().all(|cron| cron.live.is_empty())
     }
 
     /// The order that is copying its files to another node.
     pub(crate) fn outgoing_move(&self) -> Option<&BackupOrder> {
-        self.orders()
-            .find(|order| order.moves().is_some_and(|moves| !moves.has_arrived))
+        self.orders().find(|order| order.moves().is_some_and(|moves| !moves.has_arrived))
     }
 
     /// Creates an application without any version.
@@ -489,9 +480,8 @@ impl Application {
     /// True for a version that another has replaced, and that runs only for an instant rollback.
     pub fn is_standing_by(&self, version: VersionNumber) -> bool {
         let is_warm = self.warm.is_some_and(|warm| warm.version == version);
-        let is_replaced = self.switch.is_some_and(|switch| {
-            switch.from == Some(version) && switch.phase >= SwitchPhase::OnlyNew
-        });
+        let is_replaced =
+            self.switch.is_some_and(|switch| switch.from == Some(version) && switch.phase >= SwitchPhase::OnlyNew);
         is_warm || is_replaced
     }
 
@@ -500,12 +490,7 @@ impl Application {
         let content = |number: VersionNumber| {
             let version = self.versions.get(&number)?;
             let services = &version.spec.services;
-            Some((
-                version.repeats.unwrap_or(number),
-                &version.settings,
-                services,
-                &version.overrides,
-            ))
+            Some((version.repeats.unwrap_or(number), &version.settings, services, &version.overrides))
         };
         let to = content(switch.to);
         to.is_some() && switch.from.and_then(content) == to
@@ -515,8 +500,7 @@ impl Application {
 impl Version {
     /// The definition of a type in the manifest.
     pub fn instance_type(&self, name: &InstanceTypeName) -> Option<&InstanceTypeSpec> {
-        self.types()
-            .find(|instance_type| instance_type.name == *name)
+        self.types().find(|instance_type| instance_type.name == *name)
     }
 
     /// True for a new release that only replaces the processes.
@@ -538,10 +522,7 @@ impl Version {
 
     /// True if it uses a database whose server can change at any time, so its processes must reach it by name.
     pub(crate) fn has_failover(&self) -> bool {
-        self.credentials
-            .iter()
-            .flat_map(BTreeMap::values)
-            .any(|one| fails_over(one.reveal()))
+        self.credentials.iter().flat_map(BTreeMap::values).any(|one| fails_over(one.reveal()))
     }
 
     /// The path of its package for its processes, if it has a sandbox.
@@ -573,10 +554,7 @@ pub struct VersionTarget {
 impl VersionTarget {
     /// Refers to a version of an application.
     pub const fn new(application: ApplicationId, version: VersionNumber) -> Self {
-        Self {
-            application,
-            version,
-        }
+        Self { application, version }
     }
 }
 

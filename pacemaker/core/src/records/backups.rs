@@ -103,10 +103,7 @@ pub struct BackupReadInfo {
 impl BackupReadInfo {
     /// The record of data from this time, which was not read by a backup.
     pub fn dated(began: Timestamp) -> Box<Self> {
-        Box::new(Self {
-            began,
-            consistency: None,
-        })
+        Box::new(Self { began, consistency: None })
     }
 }
 
@@ -118,9 +115,7 @@ impl Backup {
 
     /// The time of its data. A large backup is complete much later.
     pub fn data_time(&self) -> Timestamp {
-        self.reading
-            .as_ref()
-            .map_or(self.at, |reading| reading.began)
+        self.reading.as_ref().map_or(self.at, |reading| reading.began)
     }
 
     /// A backup that has no number yet.

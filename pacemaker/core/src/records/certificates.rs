@@ -188,9 +188,7 @@ impl Certificates {
     /// The certificate that the present authority signed for exactly this name.
     pub fn signed_for(&self, name: &str) -> Option<&KnownCertificate> {
         let signer = self.authority.as_ref()?.name();
-        self.known
-            .values()
-            .rfind(|one| one.signer.as_ref() == Some(&signer) && one.names.contains(name))
+        self.known.values().rfind(|one| one.signer.as_ref() == Some(&signer) && one.names.contains(name))
     }
 
     /// The certificates that routers need, each with the names that it serves.
@@ -207,12 +205,8 @@ impl Certificates {
         let mut all: BTreeMap<&str, RankedCertificate<'_>> = BTreeMap::new();
         for known in self.known.values() {
             // A certificate of the former authority serves until the present one has signed another.
-            let has_old_signer =
-                signer.is_some() && known.signer.is_some() && known.signer != signer;
-            let ranked = RankedCertificate {
-                known,
-                has_old_signer,
-            };
+            let has_old_signer = signer.is_some() && known.signer.is_some() && known.signer != signer;
+            let ranked = RankedCertificate { known, has_old_signer };
             for name in &known.names {
                 let best = all.entry(name).or_insert(ranked);
                 if best.rank() < ranked.rank() {
@@ -246,9 +240,7 @@ pub(crate) struct ByName<'state>(BTreeMap<&'state str, RankedCertificate<'state>
 impl<'state> ByName<'state> {
     /// Returns the certificate that covers a hostname or wildcard and expires last.
     pub(crate) fn of(&self, name: &str) -> Option<RankedCertificate<'state>> {
-        let wildcard = name
-            .split_once('.')
-            .map(|(_, parent)| format!("*.{parent}"));
+        let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));
         let names = [Some(name), wildcard.as_deref()].into_iter().flatten();
         let found = names.filter_map(|name| self.0.get(name).copied());
         found.max_by_key(RankedCertificate::rank)
@@ -258,8 +250,7 @@ impl<'state> ByName<'state> {
     /// wildcard.
     fn names_of(&self, known: &KnownCertificate) -> BTreeSet<String> {
         let served = |name: &String| self.0.get(name.as_str());
-        let is_best =
-            |name: &&String| served(name).is_some_and(|best| std::ptr::eq(best.known, known));
+        let is_best = |name: &&String| served(name).is_some_and(|best| std::ptr::eq(best.known, known));
         known.names.iter().filter(is_best).cloned().collect()
     }
 }
@@ -268,8 +259,6 @@ impl KnownCertificate {
     /// True if it covers this hostname or wildcard.
     pub fn covers(&self, name: &str) -> bool {
         self.names.contains(name)
-            || name
-                .split_once('.')
-                .is_some_and(|(_, parent)| self.names.contains(&format!("*.{parent}")))
+            || name.split_once('.').is_some_and(|(_, parent)| self.names.contains(&format!("*.{parent}")))
     }
 }

@@ -155,9 +155,7 @@ pub struct ClusterBackup {
 impl ClusterBackups {
     /// The scheduled and ordered backups, and then the recent ones.
     pub fn all(&self) -> impl DoubleEndedIterator<Item = &ClusterBackup> {
-        self.kept
-            .iter()
-            .chain(self.recent.iter().flat_map(|recent| &recent.kept))
+        self.kept.iter().chain(self.recent.iter().flat_map(|recent| &recent.kept))
     }
 
     /// True if the backup that is due includes the services. Only an order can leave them to its author, and not

@@ -20,8 +20,7 @@ use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{
-    CRON_BACKOFF_FIRST, CRON_BACKOFF_MAX, CRON_CLOCK_SLACK, CRON_FIRED_SPANS, CRON_LIVE_PER_CRON,
-    CRON_LOST_AFTER,
+    CRON_BACKOFF_FIRST, CRON_BACKOFF_MAX, CRON_CLOCK_SLACK, CRON_FIRED_SPANS, CRON_LIVE_PER_CRON, CRON_LOST_AFTER,
 };
 
 pub use self::decision::{CronDecision, CronGrant, CronReport, CronResult, SkipReason};
@@ -67,12 +66,7 @@ pub struct CronPolicy {
 
 impl From<&CronSpec> for CronPolicy {
     fn from(spec: &CronSpec) -> Self {
-        Self {
-            timeout: spec.timeout,
-            overlap: spec.overlap,
-            missed: spec.missed,
-            retries: spec.retries,
-        }
+        Self { timeout: spec.timeout, overlap: spec.overlap, missed: spec.missed, retries: spec.retries }
     }
 }
 
@@ -120,18 +114,10 @@ impl CronRecord {
     /// two of them are joined.
     pub(crate) fn fire(&mut self, slot: Timestamp) {
         let index = self.fired.partition_point(|span| span.last < slot);
-        let before = index
-            .checked_sub(1)
-            .and_then(|before| self.fired.get_mut(before));
+        let before = index.checked_sub(1).and_then(|before| self.fired.get_mut(before));
         match before.filter(|span| span.last == self.considered) {
             Some(span) => span.last = slot,
-            None => self.fired.insert(
-                index,
-                SlotSpan {
-                    first: slot,
-                    last: slot,
-                },
-            ),
+            None => self.fired.insert(index, SlotSpan { first: slot, last: slot }),
         }
         self.considered = slot;
         self.is_unseen = false;
@@ -171,9 +157,7 @@ impl CronRecord {
 
     /// True while no run may begin because the request of a lost run may still be running.
     pub(crate) fn waits_for_lost(&self, wall: Timestamp) -> bool {
-        let policy = self
-            .policy
-            .filter(|policy| policy.overlap != Overlap::Allow);
+        let policy = self.policy.filter(|policy| policy.overlap != Overlap::Allow);
         policy.is_some_and(|policy| self.may_still_run(wall, policy))
     }
 
@@ -181,8 +165,7 @@ impl CronRecord {
     /// came from a clock that has been set back since, and means nothing.
     fn may_still_run(&self, wall: Timestamp, policy: CronPolicy) -> bool {
         let farthest = wall.after(policy.timeout).after(CRON_CLOCK_SLACK);
-        self.lost_until
-            .is_some_and(|until| wall < until && until <= farthest)
+        self.lost_until.is_some_and(|until| wall < until && until <= farthest)
     }
 
     /// The run to drop if each cron may keep this many.
@@ -192,10 +175,7 @@ impl CronRecord {
         }
         // If many runs are active, the newest record still says which slots did not run.
         let newest = self.runs.last();
-        self.runs
-            .iter()
-            .find(|run| !self.live.contains(run) && Some(*run) != newest)
-            .copied()
+        self.runs.iter().find(|run| !self.live.contains(run) && Some(*run) != newest).copied()
     }
 }
 
@@ -327,10 +307,7 @@ impl CronRun {
 
     /// When the report of the latest attempt is long overdue.
     pub fn deadline(&self) -> Timestamp {
-        self.started
-            .unwrap_or_default()
-            .after(self.timeout)
-            .after(CRON_LOST_AFTER)
+        self.started.unwrap_or_default().after(self.timeout).after(CRON_LOST_AFTER)
     }
 
     /// True if one of its times is further ahead of the wall clock than possible.
@@ -345,14 +322,8 @@ impl CronRun {
     /// The delay between a failed attempt and the next. Not a `host::Backoff`: every pacemaker must derive the same
     /// time from the log, so the rule belongs to the protocol.
     pub fn backoff(&self) -> Span {
-        let doublings = self
-            .attempts
-            .saturating_sub(1)
-            .min(u64::BITS.saturating_sub(1));
-        let delay = CRON_BACKOFF_FIRST
-            .0
-            .checked_shl(doublings)
-            .unwrap_or(u64::MAX);
+        let doublings = self.attempts.saturating_sub(1).min(u64::BITS.saturating_sub(1));
+        let delay = CRON_BACKOFF_FIRST.0.checked_shl(doublings).unwrap_or(u64::MAX);
         Span(delay).min(CRON_BACKOFF_MAX)
     }
 }

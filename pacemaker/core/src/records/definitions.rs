@@ -7,9 +7,7 @@ use common::api::documents::DomainDocument;
 use common::application::keep::KeptPath;
 use common::application::{CronKey, CronSpec, ServiceSpec, VersionSpec};
 use common::assignment::PackageReference;
-use common::id::{
-    ApplicationId, ApplicationName, HostPattern, InstanceTypeName, JobId, ServiceName, WorkspaceId,
-};
+use common::id::{ApplicationId, ApplicationName, HostPattern, InstanceTypeName, JobId, ServiceName, WorkspaceId};
 use common::manifest::overrides::Overrides;
 use common::revision::Revision;
 use common::rules::Maintenance;

@@ -63,9 +63,7 @@ impl Instance {
     pub fn is_starting(&self) -> bool {
         self.wants_process()
             && match self.seen.state {
-                InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting => {
-                    true
-                }
+                InstanceState::Allocated | InstanceState::Registered | InstanceState::Starting => true,
                 InstanceState::Running
                 | InstanceState::Stopping
                 | InstanceState::Stopped

@@ -13,10 +13,7 @@ use crate::records::settings::Sealed;
 
 /// Changes the steps of a deployment so that all slow work is done before the application stops.
 pub(crate) fn add_backup_step(steps: &mut Vec<StepName>) {
-    let release = steps
-        .iter()
-        .copied()
-        .find(|step| *step == StepName::Release);
+    let release = steps.iter().copied().find(|step| *step == StepName::Release);
     steps.retain(|step| *step != StepName::Release);
     let start = steps.partition_point(|step| *step < StepName::Start);
     steps.splice(start..start, [StepName::BackUp].into_iter().chain(release));
@@ -52,11 +49,7 @@ impl JobRecord {
         if self.job.state.is_final() {
             return None;
         }
-        self.job
-            .steps
-            .iter()
-            .find(|step| step.state != JobState::Succeeded)
-            .map(|step| step.name)
+        self.job.steps.iter().find(|step| step.state != JobState::Succeeded).map(|step| step.name)
     }
 
     /// The version that it concerns.

@@ -109,10 +109,7 @@ pub struct NodeSummary {
 
 impl From<&NodeRecord> for NodeSummary {
     fn from(node: &NodeRecord) -> Self {
-        Self {
-            address: node.node.description.address,
-            is_draining: node.is_draining,
-        }
+        Self { address: node.node.description.address, is_draining: node.is_draining }
     }
 }
 

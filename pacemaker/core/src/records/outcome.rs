@@ -72,10 +72,7 @@ pub struct Rejection {
 impl Rejection {
     /// Records which application caused the refusal.
     pub(crate) fn because_of(self, other: ApplicationId) -> Self {
-        Self {
-            other: Some(other),
-            ..self
-        }
+        Self { other: Some(other), ..self }
     }
 }
 
@@ -140,11 +137,7 @@ pub enum RejectionCode {
 impl RejectionCode {
     /// A rejection with this code.
     pub(crate) fn with(self, message: impl Into<String>) -> Rejection {
-        Rejection {
-            code: self,
-            message: message.into(),
-            other: None,
-        }
+        Rejection { code: self, message: message.into(), other: None }
     }
 }
 
@@ -155,7 +148,5 @@ pub(crate) fn stale(message: impl Into<String>) -> Rejection {
 
 /// Fails as busy, so that a transfer, an update or a procedure continues after a later command.
 pub(crate) fn wait_until(condition: bool) -> Result<(), Rejection> {
-    condition
-        .then_some(())
-        .ok_or_else(|| RejectionCode::Busy.with(""))
+    condition.then_some(()).ok_or_else(|| RejectionCode::Busy.with(""))
 }

@@ -49,10 +49,7 @@ impl Protection {
     /// When a request that is being repeated was first sent.
     pub(crate) fn waiting_since(&self, id: &Digest, now: Timestamp) -> Option<Timestamp> {
         let mut all = self.waiting.iter();
-        Some(
-            all.find(|request| request.id == *id && request.is_alive(now))?
-                .since,
-        )
+        Some(all.find(|request| request.id == *id && request.is_alive(now))?.since)
     }
 }
 
@@ -70,11 +67,7 @@ pub(crate) struct OwnedDefinition {
 impl OwnedDefinition {
     pub(crate) fn new(definition: Definition, lenders: Lenders) -> Self {
         let length = serde_json::to_vec(&definition).map_or(0, |json| json.len());
-        Self {
-            definition,
-            lenders,
-            bytes: u64::try_from(length).unwrap_or(u64::MAX),
-        }
+        Self { definition, lenders, bytes: u64::try_from(length).unwrap_or(u64::MAX) }
     }
 }
 

@@ -76,8 +76,6 @@ pub struct NodeCopy {
 impl FileStandby {
     /// The target and the complete copy, which may be the same.
     pub fn copies(&self) -> impl Iterator<Item = NodeCopy> + use<> {
-        self.target
-            .into_iter()
-            .chain(self.complete.map(|(copy, _)| copy))
+        self.target.into_iter().chain(self.complete.map(|(copy, _)| copy))
     }
 }

@@ -63,9 +63,8 @@ pub(crate) fn check_settings(settings: &Settings<Value>) -> Result<(), Rejection
     let bytes = bytes.fold(0, usize::saturating_add);
     if count > SETTINGS_MAX || bytes > VALUES_MAX_BYTES {
         return Err(RejectionCode::LimitExceeded.with(format!(
-                "an application can have at most {SETTINGS_MAX} settings, with {VALUES_MAX_BYTES} bytes in total"
-            ),
-        ));
+            "an application can have at most {SETTINGS_MAX} settings, with {VALUES_MAX_BYTES} bytes in total"
+        )));
     }
     Ok(())
 }

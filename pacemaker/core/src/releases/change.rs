@@ -50,12 +50,10 @@ impl LogCommand for ChangeSettings {
         check_settings(&settings)?;
         let Some(application) = known else {
             if state.applications.len() >= APPLICATIONS_MAX {
-                return Err(RejectionCode::LimitExceeded.with(format!(
-                    "the cluster has {APPLICATIONS_MAX} applications, which is the limit"
-                )));
+                return Err(RejectionCode::LimitExceeded
+                    .with(format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit")));
             }
-            let mut application =
-                Application::new(&state.counters, workspace, self.application.clone());
+            let mut application = Application::new(&state.counters, workspace, self.application.clone());
             application.settings = settings;
             if !application.settings.is_empty() {
                 change.add_application(application);
@@ -65,16 +63,12 @@ impl LogCommand for ChangeSettings {
         let id = application.id;
         // Only compose projects have imports. Those of an older `pm` have no record.
         let is_tracked = state.supports(Feature::Deployments)
-            && application.current_or_newest().is_some_and(|version| {
-                !version.imported.is_empty() || version.spec.images().next().is_some()
-            });
-        if settings == *application.settings() {
-            let latest = application
+            && application
                 .current_or_newest()
-                .map(|version| version.number);
-            if is_tracked
-                && let Some(version) = latest.and_then(|number| change.version(id, number))
-            {
+                .is_some_and(|version| !version.imported.is_empty() || version.spec.images().next().is_some());
+        if settings == *application.settings() {
+            let latest = application.current_or_newest().map(|version| version.number);
+            if is_tracked && let Some(version) = latest.and_then(|number| change.version(id, number)) {
                 self.take_over(version);
             }
             return Ok(Outcome::Done);
@@ -97,13 +91,8 @@ impl LogCommand for ChangeSettings {
             return Ok(Outcome::Done);
         };
         self.check_release(state, version, &settings)?;
-        let mut version = Version {
-            settings,
-            is_released: false,
-            change: Some(self.describe()),
-            retreat: None,
-            ..version.clone()
-        };
+        let mut version =
+            Version { settings, is_released: false, change: Some(self.describe()), retreat: None, ..version.clone() };
         if is_tracked {
             self.take_over(&mut version);
         }
@@ -116,17 +105,12 @@ impl LogCommand for ChangeSettings {
 
 /// Refuses to take the value from a setting that a version requires.
 fn check_still_set(version: &Version, settings: &Settings<Value>) -> Result<(), Rejection> {
-    let is_shared = |name: &str| {
-        version
-            .workspace_secrets
-            .keys()
-            .any(|one| one.as_str() == name)
-    };
-    let [before, after] =
-        [&version.settings, settings].map(|one| missing_settings(&version.spec, one, &is_shared));
-    after.difference(&before).next().map_or(Ok(()), |name| {
-        Err(RejectionCode::Invalid.with(format!("the application requires a value for {name}")))
-    })
+    let is_shared = |name: &str| version.workspace_secrets.keys().any(|one| one.as_str() == name);
+    let [before, after] = [&version.settings, settings].map(|one| missing_settings(&version.spec, one, &is_shared));
+    after
+        .difference(&before)
+        .next()
+        .map_or(Ok(()), |name| Err(RejectionCode::Invalid.with(format!("the application requires a value for {name}"))))
 }
 
 impl ChangeSettings {
@@ -146,18 +130,12 @@ impl ChangeSettings {
 
     /// Stores the names of the variables with the release that changes them.
     fn record_names(&self, change: &mut Transition<'_>, outcome: &Outcome) {
-        if let Outcome::Job {
-            application,
-            version,
-            ..
-        } = *outcome
+        if let Outcome::Job { application, version, .. } = *outcome
             && change.state.supports(Feature::TypedChanges)
             && let Some(version) = change.version(application, version)
         {
             let all = self.changes.iter().flat_map(|(_, changes)| changes);
-            version.changed_variables = all
-                .map(|(name, value)| (name.clone(), value.is_some()))
-                .collect();
+            version.changed_variables = all.map(|(name, value)| (name.clone(), value.is_some())).collect();
         }
     }
 
@@ -182,10 +160,8 @@ impl ChangeSettings {
             if let Some(name) = missing {
                 let known = version.quantities.keys().map(InstanceTypeName::as_str);
                 let known: Vec<&str> = known.collect();
-                return Err(RejectionCode::InstanceTypeNotFound.with(format!(
-                    "there is no instance type `{name}`; the application has {}",
-                    known.join(", ")
-                )));
+                return Err(RejectionCode::InstanceTypeNotFound
+                    .with(format!("there is no instance type `{name}`; the application has {}", known.join(", "))));
             }
         }
         Ok(())
@@ -211,9 +187,7 @@ impl ChangeSettings {
     fn describe(&self) -> String {
         let names = |is_set: bool| {
             let each = self.changes.iter().flat_map(|(instance_type, changes)| {
-                let wanted = changes
-                    .iter()
-                    .filter(move |(_, value)| value.is_some() == is_set);
+                let wanted = changes.iter().filter(move |(_, value)| value.is_some() == is_set);
                 wanted.map(move |(name, _)| match instance_type {
                     Some(instance_type) => format!("`{name}` of `{instance_type}`"),
                     None => format!("`{name}`"),
@@ -223,9 +197,7 @@ impl ChangeSettings {
         };
         let parts = [("set", names(true)), ("unset", names(false))];
         let parts = parts.iter().filter(|(_, names)| !names.is_empty());
-        let text: Vec<String> = parts
-            .map(|(what, names)| format!("{what} {names}"))
-            .collect();
+        let text: Vec<String> = parts.map(|(what, names)| format!("{what} {names}")).collect();
         truncate_message(&text.join("; "))
     }
 }
@@ -233,31 +205,20 @@ impl ChangeSettings {
 impl Application {
     /// The settings of the current version, or those for the first one.
     pub fn settings(&self) -> &Settings<Value> {
-        self.current_version()
-            .map_or(&self.settings, |version| &version.settings)
+        self.current_version().map_or(&self.settings, |version| &version.settings)
     }
 }
 
 impl State {
     /// The command that gives an application of the same name in another workspace the settings that it lacks; none if
     /// it has them all.
-    pub fn settings_to_copy(
-        &self,
-        source: ApplicationId,
-        workspace: &WorkspaceStub,
-    ) -> Option<ChangeSettings> {
+    pub fn settings_to_copy(&self, source: ApplicationId, workspace: &WorkspaceStub) -> Option<ChangeSettings> {
         let source = self.applications.get(&source)?;
-        let existing = self
-            .deployed_to(workspace, &source.name)
-            .map(Application::settings);
+        let existing = self.deployed_to(workspace, &source.name).map(Application::settings);
         let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
         for (instance_type, name, value) in source.settings().iter() {
-            if !existing.is_some_and(|existing| existing.iter().any(|(_, known, _)| known == name))
-            {
-                changes
-                    .entry(instance_type.cloned())
-                    .or_default()
-                    .insert(name.clone(), Some(value.clone()));
+            if !existing.is_some_and(|existing| existing.iter().any(|(_, known, _)| known == name)) {
+                changes.entry(instance_type.cloned()).or_default().insert(name.clone(), Some(value.clone()));
             }
         }
         (!changes.is_empty()).then(|| ChangeSettings {

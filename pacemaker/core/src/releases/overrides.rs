@@ -38,13 +38,9 @@ impl State {
         let mut provided: BTreeMap<String, &ServiceName> = BTreeMap::new();
         for service in services {
             let kind = self.kind_of(application.id, service);
-            let defaults = kind
-                .iter()
-                .flat_map(|kind| default_variables(kind.as_str()));
+            let defaults = kind.iter().flat_map(|kind| default_variables(kind.as_str()));
             // The manifest's own variables take precedence, then the first service of each kind.
-            for variable in
-                defaults.filter(|name| !types.iter().any(|one| one.env.contains_key(*name)))
-            {
+            for variable in defaults.filter(|name| !types.iter().any(|one| one.env.contains_key(*name))) {
                 provided.entry(variable.to_owned()).or_insert(&service.name);
             }
             let custom = service.env.keys();

@@ -18,17 +18,11 @@ impl Application {
     /// Gives a new version the generated secrets that it lacks.
     ///
     /// A release that failed or was rolled back may have initialized a database with its secrets, so those are used again.
-    pub(crate) fn add_secrets(
-        &mut self,
-        version: &mut Version,
-        generated: &BTreeMap<VariableName, Sealed>,
-    ) {
+    pub(crate) fn add_secrets(&mut self, version: &mut Version, generated: &BTreeMap<VariableName, Sealed>) {
         for (name, sealed) in generated {
             if version.settings.all.contains_key(name)
                 || version.workspace_secrets.contains_key(name)
-                || version
-                    .types()
-                    .any(|one| one.env.contains_key(name.as_str()))
+                || version.types().any(|one| one.env.contains_key(name.as_str()))
             {
                 continue;
             }
@@ -58,10 +52,7 @@ pub(super) fn missing_settings(
         add_to(&mut set, settings, Some(&one.name));
         let shared = one.env.iter();
         let shared = shared.filter(|(name, _)| image.interpolates && !set.contains_key(*name));
-        for template in shared
-            .map(|(_, template)| template)
-            .chain(image.templates())
-        {
+        for template in shared.map(|(_, template)| template).chain(image.templates()) {
             let value_of = |name: &str| {
                 let own = one.env.get(name).filter(|value| *value != template);
                 let value = set.get(name).or(own).cloned();
@@ -82,10 +73,7 @@ impl State {
         mut settings: Settings<Value>,
     ) -> Result<(), Rejection> {
         let (workspace, spec, generated) = (&release.workspace, &*release.spec, &release.secrets);
-        if let Some(copy) = release
-            .settings_of
-            .and_then(|id| self.settings_to_copy(id, workspace))
-        {
+        if let Some(copy) = release.settings_of.and_then(|id| self.settings_to_copy(id, workspace)) {
             copy.apply_to(&mut settings);
         }
         let shared = self.secrets_from_workspace(application, spec);
@@ -125,9 +113,6 @@ impl Version {
 
     /// True if no process gets a setting, because each has only the variables under its `environment`.
     pub fn ignores_setting(&self, name: &VariableName) -> bool {
-        self.types().all(|spec| {
-            self.used_names(spec)
-                .is_some_and(|names| !names.contains(name.as_str()))
-        })
+        self.types().all(|spec| self.used_names(spec).is_some_and(|names| !names.contains(name.as_str())))
     }
 }

@@ -33,10 +33,7 @@ impl LogCommand for RevealVariable {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        change
-            .state
-            .find_application(self.application)?
-            .check_not_managed()?;
+        change.state.find_application(self.application)?.check_not_managed()?;
         Ok(Outcome::Done)
     }
 }
@@ -56,17 +53,10 @@ pub struct SealedVariables {
 
 impl Application {
     /// The variables among which `name` is: those of a type, or else those of the application or the first type with it.
-    pub fn variables_with(
-        &self,
-        name: &VariableName,
-        of: Option<&InstanceTypeName>,
-    ) -> Option<SealedVariables> {
+    pub fn variables_with(&self, name: &VariableName, of: Option<&InstanceTypeName>) -> Option<SealedVariables> {
         let version = self.current_or_newest();
         let types = version.iter().flat_map(|version| version.quantities.keys());
-        let mut owners: Vec<_> = types
-            .chain(self.settings().types.keys())
-            .map(Some)
-            .collect();
+        let mut owners: Vec<_> = types.chain(self.settings().types.keys()).map(Some).collect();
         owners.insert(0, None);
         owners.retain(|owner| of.is_none() || *owner == of);
         let mut candidates = owners.into_iter().map(|owner| self.sealed_variables(owner));
@@ -74,10 +64,7 @@ impl Application {
     }
 
     fn sealed_variables(&self, of: Option<&InstanceTypeName>) -> SealedVariables {
-        let mut variables = SealedVariables {
-            instance_type: of.cloned(),
-            ..SealedVariables::default()
-        };
+        let mut variables = SealedVariables { instance_type: of.cloned(), ..SealedVariables::default() };
         let Some(version) = self.current_or_newest() else {
             variables.secrets = add_to(&mut variables.env, self.settings(), of);
             return variables;

@@ -15,11 +15,7 @@ pub(crate) fn add_to(
 ) -> BTreeSet<String> {
     let type_settings = instance_type.and_then(|name| settings.types.get(name));
     let mut secrets = BTreeSet::new();
-    for (name, value) in settings
-        .all
-        .iter()
-        .chain(type_settings.into_iter().flatten())
-    {
+    for (name, value) in settings.all.iter().chain(type_settings.into_iter().flatten()) {
         let name = name.to_string();
         match value {
             Value::Plain(_) => secrets.remove(&name),

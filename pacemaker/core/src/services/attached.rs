@@ -71,22 +71,13 @@ impl AddService {
 
 impl LogCommand for AddService {
     fn needs(&self) -> Option<Feature> {
-        Some(
-            self.service
-                .version
-                .map_or(Feature::Services, |_| Feature::Toolchains),
-        )
+        Some(self.service.version.map_or(Feature::Services, |_| Feature::Toolchains))
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let Self {
-            workspace,
-            application,
-            service,
-        } = self;
+        let Self { workspace, application, service } = self;
         let plugin = service.plugin.as_str();
-        let title =
-            common::manifest::service::database(plugin).map_or(plugin, |database| database.title);
+        let title = common::manifest::service::database(plugin).map_or(plugin, |database| database.title);
         let text = format!("added the service `{}` ({title})", service.name);
         AuditMessage::named(state, workspace, application, text)
     }
@@ -137,12 +128,10 @@ impl LogCommand for AddService {
             return Ok(Outcome::Done);
         }
         if state.applications.len() >= APPLICATIONS_MAX {
-            let reason =
-                format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
+            let reason = format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
-        let mut application =
-            Application::new(&state.counters, workspace, self.application.clone());
+        let mut application = Application::new(&state.counters, workspace, self.application.clone());
         application.attached.push(service.clone());
         change.add_application(application);
         Ok(Outcome::Done)
@@ -168,10 +157,7 @@ impl LogCommand for AttachService {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let text = match &self.service {
-            Some(service) => format!(
-                "attached the service `{}` (`{}`)",
-                self.name, service.plugin
-            ),
+            Some(service) => format!("attached the service `{}` (`{}`)", self.name, service.plugin),
             None => format!("detached the service `{}`", self.name),
         };
         Some(AuditMessage::application(self.application, text))
@@ -239,11 +225,7 @@ impl AttachService {
     }
 
     /// Returns the version without the service, and a description of the change.
-    fn detach(
-        &self,
-        application: &Application,
-        mut version: Version,
-    ) -> Result<(Version, String), Rejection> {
+    fn detach(&self, application: &Application, mut version: Version) -> Result<(Version, String), Rejection> {
         let name = &self.name;
         let exists = version.spec.services.iter().any(|one| one.name == *name);
         // Versions that were deployed before the service was detached had it by command.
@@ -255,10 +237,7 @@ impl AttachService {
                 true => "its manifest contains it: remove it there, and deploy",
                 false => "it has no service with this name",
             };
-            let reason = format!(
-                "could not detach `{name}` from `{}`: {reason}",
-                application.name
-            );
+            let reason = format!("could not detach `{name}` from `{}`: {reason}", application.name);
             return Err(RejectionCode::Invalid.with(reason));
         }
         version.spec.services.retain(|one| one.name != *name);
@@ -269,10 +248,7 @@ impl AttachService {
 impl Application {
     /// True if the application has no version, and no service for its first one.
     pub(crate) fn is_blank(&self) -> bool {
-        self.versions.is_empty()
-            && self.attached.is_empty()
-            && self.overrides.is_empty()
-            && self.domains.is_empty()
+        self.versions.is_empty() && self.attached.is_empty() && self.overrides.is_empty() && self.domains.is_empty()
     }
 
     /// Refuses a service whose name still has the data of another.
@@ -284,8 +260,7 @@ impl Application {
                 return Err(RejectionCode::Busy.with(reason));
             }
             let mut before = self.services.iter();
-            let other =
-                |one: &&ServiceSpec| one.name == *name && one.plugin != *plugin && one.has_data();
+            let other = |one: &&ServiceSpec| one.name == *name && one.plugin != *plugin && one.has_data();
             if let Some(before) = before.find(other) {
                 let reason = format!(
                     "`{name}` was a `{}`, whose data is kept: choose another name, or delete that first (`pm service delete {} {name}`)",
@@ -310,11 +285,7 @@ impl Application {
 
 impl State {
     /// Refuses a service for which the other application itself has no credentials.
-    fn check_origin(
-        &self,
-        application: &Application,
-        origin: &ServiceReference,
-    ) -> Result<(), Rejection> {
+    fn check_origin(&self, application: &Application, origin: &ServiceReference) -> Result<(), Rejection> {
         let other = self.find_application(origin.application)?;
         check_service(other, &origin.service)?;
         let refuse = |reason: &str| {
@@ -350,11 +321,7 @@ impl State {
     }
 
     /// The credentials of a service in all versions of an application.
-    pub fn all_credentials(
-        &self,
-        application: ApplicationId,
-        service: &ServiceSpec,
-    ) -> Vec<Hidden<Value>> {
+    pub fn all_credentials(&self, application: ApplicationId, service: &ServiceSpec) -> Vec<Hidden<Value>> {
         let versions = self.versions_of(application);
         let credentials = versions.filter_map(|version| {
             let credentials = version.credentials.as_ref()?.get(service.name.as_str())?;
@@ -365,15 +332,11 @@ impl State {
     }
 
     /// Other applications that use services of this one, each with the service.
-    pub(crate) fn borrowers(
-        &self,
-        id: ApplicationId,
-    ) -> impl Iterator<Item = (&Application, &ServiceReference)> {
+    pub(crate) fn borrowers(&self, id: ApplicationId) -> impl Iterator<Item = (&Application, &ServiceReference)> {
         let applications = self.borrowers.iter();
         let applications = applications.filter_map(|id| self.applications.get(id));
         let all = applications.flat_map(|one| one.borrowed.iter().map(move |each| (one, each)));
-        let all =
-            all.filter(move |(one, (name, origin))| origin.application == id && one.uses(name));
+        let all = all.filter(move |(one, (name, origin))| origin.application == id && one.uses(name));
         all.map(|(one, (_, origin))| (one, origin))
     }
 
@@ -400,8 +363,7 @@ impl State {
 pub(crate) fn check_name(name: &ServiceName) -> Result<(), Rejection> {
     match name.as_str() {
         "." | ".." => {
-            let reason =
-                format!("a service cannot be called `{name}`: choose a name that contains letters");
+            let reason = format!("a service cannot be called `{name}`: choose a name that contains letters");
             Err(RejectionCode::Invalid.with(reason))
         }
         _ => Ok(()),

@@ -84,12 +84,7 @@ impl DeleteService {
                 && (is_known || instances.any(|one| !has_no_process(one.seen.state)))
         };
         let is_current = |version: &&Version| application.current == Some(version.number);
-        if let Some(version) = application
-            .versions
-            .values()
-            .filter(is_in_use)
-            .max_by_key(is_current)
-        {
+        if let Some(version) = application.versions.values().filter(is_in_use).max_by_key(is_current) {
             let (number, typed) = (version.number, state.typed(application.id));
             let advice = if is_current(&version) {
                 "deploy a release without it first, or use `pm service detach`".to_owned()
@@ -118,9 +113,8 @@ impl LogCommand for DeleteService {
         let has_directory = services.any(|one| one.name == self.service && one.is_directory());
         change.keep_final_backups(self.application, |name| *name == self.service);
         if let Some(application) = change.application(self.application) {
-            let (removed, remaining) = std::mem::take(&mut application.services)
-                .into_iter()
-                .partition(|one| one.name == self.service);
+            let (removed, remaining) =
+                std::mem::take(&mut application.services).into_iter().partition(|one| one.name == self.service);
             application.services = remaining;
             application.attached.retain(|one| one.name != self.service);
             application.going.extend::<Vec<ServiceSpec>>(removed);
@@ -197,11 +191,7 @@ impl Transition<'_> {
         // Old passwords must not work for the next service with this name.
         let rotation = application.rotations.entry(service.clone()).or_default();
         let number = rotation.number.saturating_add(1);
-        *rotation = Rotation {
-            number,
-            since: VersionNumber(0),
-            retired: number,
-        };
+        *rotation = Rotation { number, since: VersionNumber(0), retired: number };
         let has_directories = application.directory_names().next().is_some();
         if let Some((node, directory)) = application.data_node.zip(directory) {
             self.delete_directory(node, id, directory);
@@ -229,13 +219,10 @@ impl State {
     pub fn cleanups(&self, since: Generation) -> Vec<ServiceCleanup> {
         let next = Generation(since.0.saturating_add(1));
         let changed = self.changed_applications.range((next, ApplicationId(0))..);
-        let changed: Vec<&Application> = changed
-            .filter_map(|(_, id)| self.applications.get(id))
-            .collect();
+        let changed: Vec<&Application> = changed.filter_map(|(_, id)| self.applications.get(id)).collect();
         let borrowed = changed.iter().flat_map(|one| one.borrowed.values());
         let origins = borrowed.map(|origin| origin.application);
-        let all: BTreeSet<ApplicationId> =
-            changed.iter().map(|one| one.id).chain(origins).collect();
+        let all: BTreeSet<ApplicationId> = changed.iter().map(|one| one.id).chain(origins).collect();
         let all = all.iter().filter_map(|id| self.applications.get(id));
         all.flat_map(|one| self.cleanups_of(one)).collect()
     }
@@ -243,9 +230,7 @@ impl State {
     /// True while a cleanup is still needed.
     pub fn wants_cleanup(&self, cleanup: &ServiceCleanup) -> bool {
         let application = self.applications.get(&cleanup.application);
-        let is_target = |one: &ServiceCleanup| {
-            one.service.name == cleanup.service.name && one.task == cleanup.task
-        };
+        let is_target = |one: &ServiceCleanup| one.service.name == cleanup.service.name && one.task == cleanup.task;
         application.is_some_and(|application| self.cleanups_of(application).iter().any(is_target))
     }
 
@@ -257,9 +242,7 @@ impl State {
             task,
         };
         let removing = application.going.iter();
-        let mut cleanups: Vec<ServiceCleanup> = removing
-            .map(|service| cleanup(service, CleanupKind::Remove))
-            .collect();
+        let mut cleanups: Vec<ServiceCleanup> = removing.map(|service| cleanup(service, CleanupKind::Remove)).collect();
         for (name, rotation) in &application.rotations {
             let service = application.services.iter().find(|one| one.name == *name);
             if let Some(service) = service.filter(|_| self.can_revoke(application, *rotation)) {
@@ -278,8 +261,8 @@ impl State {
         let mut earlier = earlier.flat_map(|(_, version)| self.instances_of(version));
         is_rolled_out
             && earlier.all(|instance| has_no_process(instance.seen.state))
-            && self.borrowers(application.id).all(|(other, _)| {
-                other.job.is_none() && other.warm.is_none() && !self.is_outdated(other.id)
-            })
+            && self
+                .borrowers(application.id)
+                .all(|(other, _)| other.job.is_none() && other.warm.is_none() && !self.is_outdated(other.id))
     }
 }

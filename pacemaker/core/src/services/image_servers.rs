@@ -19,8 +19,7 @@ impl State {
     /// The managed server of a service, if it runs from an image.
     pub fn image_server(&self, id: ApplicationId, service: &ServiceName) -> Option<&Application> {
         let kind = self.kind_by_name(self.applications.get(&id)?, service)?;
-        self.server_of(id, service)
-            .filter(|_| runs_in_image(kind.as_str()))
+        self.server_of(id, service).filter(|_| runs_in_image(kind.as_str()))
     }
 
     /// The server and the instance beside which the shell of a service runs. None unless the server runs from an image.
@@ -57,11 +56,7 @@ impl State {
 
 impl Transition<'_> {
     /// The managed server of a service for a change, if it runs from an image.
-    pub(crate) fn image_server(
-        &mut self,
-        id: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<&mut Application> {
+    pub(crate) fn image_server(&mut self, id: ApplicationId, service: &ServiceName) -> Option<&mut Application> {
         let server = self.state.image_server(id, service)?.id;
         self.application(server)
     }

@@ -4,9 +4,7 @@ use common::api::offers::OfferView;
 use common::application::{ServiceSpec, VersionSpec};
 use common::id::{ApplicationId, PluginName, ServiceName, WorkspaceStub};
 use common::job::{JobKind, StepName};
-use common::manifest::service::{
-    self, ATTACHED, KINDS, PROGRAM, Server, runs_in_image, server, serverless, servers,
-};
+use common::manifest::service::{self, ATTACHED, KINDS, PROGRAM, Server, runs_in_image, server, serverless, servers};
 use common::protocol::Feature;
 use serde::{Deserialize, Serialize};
 
@@ -49,10 +47,7 @@ impl LogCommand for ChangeOffer {
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         Some(AuditMessage::cluster(match &self.offer {
-            Some(Offer {
-                storage: Some(storage),
-                ..
-            }) => format!("offered `{}` in {}", self.name, storage.mount_point),
+            Some(Offer { storage: Some(storage), .. }) => format!("offered `{}` in {}", self.name, storage.mount_point),
             Some(offer) => format!("offered `{}` on {}", self.name, offer.hostname),
             None => format!("withdrew the offer `{}`", self.name),
         }))
@@ -65,14 +60,9 @@ impl LogCommand for ChangeOffer {
             if let Some(user) = users.first() {
                 let count = users.len();
                 return Err(RejectionCode::Busy.with(format!(
-                        "{count} application{} from this offer, including `{user}`: delete these services first",
-                        if count == 1 {
-                            " has a service"
-                        } else {
-                            "s have services"
-                        }
-                    ),
-                ));
+                    "{count} application{} from this offer, including `{user}`: delete these services first",
+                    if count == 1 { " has a service" } else { "s have services" }
+                )));
             }
             change.state.offers.remove(name);
             return Ok(Outcome::Done);
@@ -86,22 +76,18 @@ impl LogCommand for ChangeOffer {
         let known: Vec<&str> = known.filter(|kind| !runs_in_image(kind)).collect();
         if !known.contains(&plugin) && offer.storage.is_none() {
             let known = known.join(", ");
-            let reason = format!(
-                "`{plugin}` is not a kind of service that can be offered: choose one of {known}"
-            );
+            let reason = format!("`{plugin}` is not a kind of service that can be offered: choose one of {known}");
             return Err(RejectionCode::Invalid.with(reason));
         }
         let before = change.state.offers.get(name);
         if before.is_some_and(|before| before.plugin != offer.plugin) && !users.is_empty() {
-            let reason = format!(
-                "applications already use `{name}` with another plugin: create an offer with another name"
-            );
+            let reason =
+                format!("applications already use `{name}` with another plugin: create an offer with another name");
             return Err(RejectionCode::Busy.with(reason));
         }
         offer.check_storage(before.filter(|_| !users.is_empty() && !self.is_moved))?;
-        let elsewhere = before.filter(|before| {
-            (&before.hostname, before.port) != (&offer.hostname, offer.port) && !users.is_empty()
-        });
+        let elsewhere = before
+            .filter(|before| (&before.hostname, before.port) != (&offer.hostname, offer.port) && !users.is_empty());
         if let Some(before) = elsewhere.filter(|_| !self.is_moved) {
             // Their next versions would get empty databases.
             let reason = format!(
@@ -134,8 +120,7 @@ impl Transition<'_> {
         });
         let staying = applications.flat_map(|application| {
             let services = application.services.iter().chain(&application.going);
-            let hosted =
-                services.filter(move |service| state.uses_offer(name, application, service));
+            let hosted = services.filter(move |service| state.uses_offer(name, application, service));
             hosted.map(|service| (application.id, service.name.clone()))
         });
         let staying: Vec<(ApplicationId, ServiceName)> = staying.collect();
@@ -149,11 +134,7 @@ impl Transition<'_> {
 
 impl State {
     /// Refuses a version with a service that is not offered in its workspace.
-    pub(crate) fn check_services(
-        &self,
-        workspace: &WorkspaceStub,
-        spec: &VersionSpec,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn check_services(&self, workspace: &WorkspaceStub, spec: &VersionSpec) -> Result<(), Rejection> {
         let application = self.deployed_to(workspace, &spec.application);
         let mut services = spec.services.iter();
         services.try_for_each(|service| self.check_service(workspace, application, service))
@@ -162,11 +143,9 @@ impl State {
     /// Completes a short name such as `postgres`, unless an offer has that name.
     pub fn full_plugin_name(&self, plugin: PluginName) -> PluginName {
         let mut names = service::names();
-        let full =
-            names.find(|name| name.strip_prefix("paasmaker.service.") == Some(plugin.as_str()));
+        let full = names.find(|name| name.strip_prefix("paasmaker.service.") == Some(plugin.as_str()));
         let full = full.filter(|_| !self.offers.contains_key(&plugin));
-        full.and_then(|name| PluginName::parse(name).ok())
-            .unwrap_or(plugin)
+        full.and_then(|name| PluginName::parse(name).ok()).unwrap_or(plugin)
     }
 
     /// Refuses a service that is not offered in its workspace.
@@ -219,9 +198,7 @@ impl State {
                     ),
                     false => String::new(),
                 };
-                format!(
-                    "{offer}install {title} with {command}, so that the cluster can run a server itself"
-                )
+                format!("{offer}install {title} with {command}, so that the cluster can run a server itself")
             }
             None => format!(
                 "choose one of {}. Other servers can run as an image with `public: false`, or an administrator can offer them with a program (`pm service offer add --help`)",
@@ -229,19 +206,13 @@ impl State {
             ),
         };
         Err(RejectionCode::NotOffered.with(format!(
-                "service `{}` requires `{plugin}`, which is not offered in workspace `{workspace}`: {next}",
-                service.name
-            ),
-        ))
+            "service `{}` requires `{plugin}`, which is not offered in workspace `{workspace}`: {next}",
+            service.name
+        )))
     }
 
     /// True if a service may be on the server of an offer: it is already there, or the offer includes its workspace.
-    pub(super) fn may_have(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-        offer: &Offer,
-    ) -> bool {
+    pub(super) fn may_have(&self, application: ApplicationId, service: &ServiceName, offer: &Offer) -> bool {
         let application = self.applications.get(&application);
         offer.workspaces.is_empty()
             || application.is_some_and(|application| {
@@ -252,14 +223,8 @@ impl State {
     }
 
     /// True for a service that is on the server of an offer.
-    fn uses_offer(
-        &self,
-        offer: &PluginName,
-        application: &Application,
-        service: &ServiceSpec,
-    ) -> bool {
-        service.plugin == *offer
-            && matches!(self.source_of(application.id, service), Source::Offered(_))
+    fn uses_offer(&self, offer: &PluginName, application: &Application, service: &ServiceSpec) -> bool {
+        service.plugin == *offer && matches!(self.source_of(application.id, service), Source::Offered(_))
     }
 
     /// The applications with a service from an offer. Those whose deletion waits for its server are left out, because
@@ -270,16 +235,13 @@ impl State {
             let versions = application.versions.values();
             let mut wanted = versions.flat_map(|version| &version.spec.services);
             let is_removing = self.running_job(application).is_some_and(|record| {
-                let needs_server =
-                    matches!(record.step(), Some(StepName::BackUp | StepName::Services));
+                let needs_server = matches!(record.step(), Some(StepName::BackUp | StepName::Services));
                 record.job.kind == JobKind::Delete && needs_server
             });
             !is_removing && (application.services.iter().any(uses_offer) || wanted.any(uses_offer))
         };
         let users = self.applications.values().filter(has_service);
-        users
-            .map(|application| application.name.to_string())
-            .collect()
+        users.map(|application| application.name.to_string()).collect()
     }
 
     /// What is offered.
@@ -302,10 +264,7 @@ impl State {
                 plugin: offer.plugin.clone(),
                 hostname: offer.hostname.clone(),
                 port: offer.port,
-                path: offer
-                    .storage
-                    .as_ref()
-                    .map(|storage| storage.mount_point.clone()),
+                path: offer.storage.as_ref().map(|storage| storage.mount_point.clone()),
                 workspaces: offer.workspaces.clone(),
                 services: u64::try_from(services).unwrap_or(u64::MAX),
             }

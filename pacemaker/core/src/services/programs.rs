@@ -22,12 +22,7 @@ impl State {
     fn describe_missing(&self, node: NodeId, missing: &MissingProgram) -> Option<String> {
         let server = self.applications.get(&missing.server)?;
         let server = (server.data_node == Some(node)).then_some(server)?;
-        let runtime = &server
-            .current_version()?
-            .spec
-            .instance_types
-            .first()?
-            .runtime;
+        let runtime = &server.current_version()?.spec.instance_types.first()?.runtime;
         let kind = servers().find(|kind| kind.runtime == runtime.plugin.as_str())?;
         let data = self.stored_data(server, &server.services.first()?.name)?;
         let (title, package) = (kind.title, kind.package);
@@ -47,10 +42,7 @@ impl State {
                     data.application, data.service
                 ),
             ),
-            None => (
-                title.to_owned(),
-                format!("`apt-get install {package}` there"),
-            ),
+            None => (title.to_owned(), format!("`apt-get install {package}` there")),
         };
         Some(format!(
             "The server of {} cannot start again, because {needed} is no longer installed on {}. Before the next reboot, run {help}.",

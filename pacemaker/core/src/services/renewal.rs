@@ -67,9 +67,7 @@ impl LogCommand for RenewServices {
         }
         let summary = match &self.rotate {
             Some(service) => format!("another password for `{service}`"),
-            None if change.state.needs_failover(self.application, version) => {
-                "its database has a standby".to_owned()
-            }
+            None if change.state.needs_failover(self.application, version) => "its database has a standby".to_owned(),
             None => "its services are elsewhere".to_owned(),
         };
         let outcome = change.begin_renewal(self.application, version.clone(), summary)?;
@@ -103,12 +101,7 @@ impl Transition<'_> {
         version: Version,
         summary: String,
     ) -> Result<Outcome, Rejection> {
-        let version = Version {
-            credentials: None,
-            change: Some(summary),
-            retreat: None,
-            ..version
-        };
+        let version = Version { credentials: None, change: Some(summary), retreat: None, ..version };
         let first = (!version.spec.services.is_empty()).then_some(StepName::Services);
         let others = with_release(&version, &switching_steps());
         let steps: Vec<StepName> = first.into_iter().chain(others).collect();
@@ -133,15 +126,9 @@ impl State {
         let Some(spec) = services.find(|one| one.name == *service) else {
             return refuse("the current release does not use it");
         };
-        let rotation = application
-            .rotations
-            .get(service)
-            .copied()
-            .unwrap_or_default();
+        let rotation = application.rotations.get(service).copied().unwrap_or_default();
         if rotation.retired < rotation.number && Some(rotation.since) <= application.current {
-            return refuse(
-                "the previous one is still valid until no process uses it: try again in a moment",
-            );
+            return refuse("the previous one is still valid until no process uses it: try again in a moment");
         }
         match self.source_of(application.id, spec) {
             Source::Free => refuse("the cluster did not create it"),
@@ -149,9 +136,9 @@ impl State {
             Source::Offered(offer) if offer.plugin.as_str() == PROGRAM => {
                 refuse("an administrator's program creates it")
             }
-            Source::Own(server) if runs_in_image(server.shared) => refuse(
-                "its server has only one. Restore a backup into a new service, which has another",
-            ),
+            Source::Own(server) if runs_in_image(server.shared) => {
+                refuse("its server has only one. Restore a backup into a new service, which has another")
+            }
             Source::Own(_) | Source::Offered(_) | Source::Gone => Ok(()),
         }
     }
@@ -163,45 +150,27 @@ impl State {
         application: &Application,
         version: &Version,
     ) -> Option<ServiceCredentials> {
-        let has_network = |node| {
-            self.nodes
-                .get(&node)
-                .is_some_and(|one| has_ability(&one.node.description, Capability::Network))
-        };
+        let has_network =
+            |node| self.nodes.get(&node).is_some_and(|one| has_ability(&one.node.description, Capability::Network));
         let mut types = version.types();
         let is_confined = self.confinement(application, version).network
-            && self
-                .instances_of(version)
-                .all(|instance| instance.confinement.network);
-        let uses_names =
-            (version.has_failover() || is_confined || types.all(InstanceTypeSpec::wants_network))
-                && !self.needs_failover(application.id, version)
-                && self
-                    .instances_of(version)
-                    .all(|instance| has_network(instance.node));
-        let mut all = version
-            .credentials
-            .clone()
-            .filter(|_| uses_names && application.borrowed.is_empty())?;
+            && self.instances_of(version).all(|instance| instance.confinement.network);
+        let uses_names = (version.has_failover() || is_confined || types.all(InstanceTypeSpec::wants_network))
+            && !self.needs_failover(application.id, version)
+            && self.instances_of(version).all(|instance| has_network(instance.node));
+        let mut all = version.credentials.clone().filter(|_| uses_names && application.borrowed.is_empty())?;
         self.add_current_addresses(application.id, &mut all)?;
         Some(all)
     }
 
     /// Points credentials to where their managed servers run now. None if they are malformed.
-    pub(crate) fn add_current_addresses(
-        &self,
-        id: ApplicationId,
-        all: &mut ServiceCredentials,
-    ) -> Option<()> {
+    pub(crate) fn add_current_addresses(&self, id: ApplicationId, all: &mut ServiceCredentials) -> Option<()> {
         for (name, credentials) in all {
             if let Ok(name) = ServiceName::parse(name)
                 && let ServerState::Running { address, port } = self.server_state(id, &name)
             {
                 let mut known = credentials.reveal().as_object()?.clone();
-                known.insert(
-                    FORWARDED.to_owned(),
-                    json!({ "hostname": address, "port": port }),
-                );
+                known.insert(FORWARDED.to_owned(), json!({ "hostname": address, "port": port }));
                 *credentials = Hidden::new(Value::Object(known));
             }
         }
@@ -212,8 +181,7 @@ impl State {
     fn needs_failover(&self, id: ApplicationId, version: &Version) -> bool {
         let mut all = version.credentials.iter().flatten();
         all.any(|(name, known)| {
-            !fails_over(known.reveal())
-                && ServiceName::parse(name).is_ok_and(|name| self.wants_standby(id, &name))
+            !fails_over(known.reveal()) && ServiceName::parse(name).is_ok_and(|name| self.wants_standby(id, &name))
         })
     }
 
@@ -239,10 +207,7 @@ impl State {
     /// True for an application whose current version has an outdated address or password.
     pub fn is_outdated(&self, id: ApplicationId) -> bool {
         // A release would only wait for the restore, and keep the application busy.
-        let application = self
-            .applications
-            .get(&id)
-            .filter(|one| !self.is_missing_data(one));
+        let application = self.applications.get(&id).filter(|one| !self.is_missing_data(one));
         let version = application.and_then(Application::current_version);
         let Some(credentials) = version.and_then(|version| version.credentials.as_ref()) else {
             return false;
@@ -252,27 +217,18 @@ impl State {
         {
             return true;
         }
-        let services = version
-            .into_iter()
-            .flat_map(|version| &version.spec.services);
-        let mut services =
-            services.map(|service| (service, credentials.get(service.name.as_str())));
+        let services = version.into_iter().flat_map(|version| &version.spec.services);
+        let mut services = services.map(|service| (service, credentials.get(service.name.as_str())));
         services.any(|(service, known)| match self.source_of(id, service) {
             Source::Borrowed(origin) => {
                 let is = self.owner_credentials(&origin).map(without_provider);
                 is.is_some() && is != known.map(without_provider)
             }
             Source::Own(_) => {
-                let ServerState::Running { address, port } = self.server_state(id, &service.name)
-                else {
+                let ServerState::Running { address, port } = self.server_state(id, &service.name) else {
                     return false;
                 };
-                let known = known.map(|known| {
-                    known
-                        .reveal()
-                        .get(FORWARDED)
-                        .unwrap_or_else(|| known.reveal())
-                });
+                let known = known.map(|known| known.reveal().get(FORWARDED).unwrap_or_else(|| known.reveal()));
                 let known = |key: &str| known.and_then(|known| known.get(key));
                 known("hostname").and_then(Value::as_str) != Some(&address.to_string())
                     || known("port").and_then(Value::as_u64) != Some(u64::from(port))

@@ -10,13 +10,12 @@ use std::net::IpAddr;
 
 use common::application::image::ImageSpec;
 use common::application::{
-    HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, Program, RuntimeSpec, SandboxSpec,
-    ServiceSpec, StopSpec, TimeoutsSpec, VersionSpec,
+    HttpsSpec, InstanceTypeSpec, Limits, PlacementSpec, Program, RuntimeSpec, SandboxSpec, ServiceSpec, StopSpec,
+    TimeoutsSpec, VersionSpec,
 };
 use common::assignment::PackageReference;
 use common::id::{
-    ApplicationId, ApplicationName, InstanceTypeName, NameError, PluginName, ServiceName,
-    WorkspaceId, WorkspaceStub,
+    ApplicationId, ApplicationName, InstanceTypeName, NameError, PluginName, ServiceName, WorkspaceId, WorkspaceStub,
 };
 use common::instance::InstanceState;
 use common::job::{JobKind, StepName};
@@ -144,8 +143,7 @@ impl LogCommand for MakeServer {
             return Err(RejectionCode::Invalid.with(reason));
         };
         if known.is_none() && state.applications.len() >= APPLICATIONS_MAX {
-            let reason =
-                format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
+            let reason = format!("the cluster has {APPLICATIONS_MAX} applications, which is the limit");
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
         let name = match known {
@@ -163,10 +161,7 @@ impl LogCommand for MakeServer {
         check_offered(state, &spec)?;
         state.check_instances(1)?;
         let mut application = known.cloned().unwrap_or_else(|| Application {
-            serves: Some(ServiceReference {
-                application: self.application,
-                service: self.service.clone(),
-            }),
+            serves: Some(ServiceReference { application: self.application, service: self.service.clone() }),
             ..Application::new(&state.counters, owner.workspace, name)
         });
         if let Ok(name) = PASSWORD.parse::<VariableName>() {
@@ -185,11 +180,7 @@ impl LogCommand for MakeServer {
 
 impl Transition<'_> {
     /// Adds a release of a managed server, and begins its job.
-    pub(crate) fn deploy_server(
-        &mut self,
-        server: Application,
-        spec: VersionSpec,
-    ) -> Result<Outcome, Rejection> {
+    pub(crate) fn deploy_server(&mut self, server: Application, spec: VersionSpec) -> Result<Outcome, Rejection> {
         let mut steps = steps_of_deployment(&spec, true, self.state.protocol);
         if server.is_rolling() {
             // The update starts the servers itself, one at a time.
@@ -257,10 +248,7 @@ impl State {
         let managed = server(plugin.as_str());
         let has_server = self.server_of(application, &service.name).is_some();
         let offer = self.offers.get(plugin);
-        match (
-            managed,
-            offer.filter(|one| self.may_have(application, &service.name, one)),
-        ) {
+        match (managed, offer.filter(|one| self.may_have(application, &service.name, one))) {
             (Some(managed), None) => Source::Own(managed),
             (Some(managed), Some(_)) if has_server => Source::Own(managed),
             (_, Some(offer)) => Source::Offered(offer.clone()),
@@ -279,9 +267,7 @@ impl State {
                 let mut services = owner.services.iter();
                 let service = services.find(|one| one.name == origin.service)?;
                 // An attached service cannot be attached again from there.
-                (service.plugin.as_str() != ATTACHED)
-                    .then(|| self.kind_of(owner.id, service))
-                    .flatten()
+                (service.plugin.as_str() != ATTACHED).then(|| self.kind_of(owner.id, service)).flatten()
             }
             Source::Gone => None,
         }
@@ -308,10 +294,7 @@ impl State {
                 // The leader watches such a server itself, so a silent agent means nothing.
                 Some(_) => {
                     Some(instance.node) == server.data_node
-                        && matches!(
-                            instance.seen.state,
-                            InstanceState::Running | InstanceState::Lost
-                        )
+                        && matches!(instance.seen.state, InstanceState::Running | InstanceState::Lost)
                 }
             };
             if is_up && let Some((summary, port)) = summary.zip(instance.seen.port) {
@@ -331,10 +314,9 @@ impl State {
         let record = self.running_job(server);
         let download = record.filter(|record| record.step() == Some(StepName::Prepare));
         ServerState::Waiting(match failure {
-            Some(failure) => format!(
-                "its server is not running: {} (`pm logs {name}` has its output)",
-                failure.message
-            ),
+            Some(failure) => {
+                format!("its server is not running: {} (`pm logs {name}` has its output)", failure.message)
+            }
             None if let Some(job) = download.map(|record| record.job.id) => format!(
                 "the programs of its server `{name}` are being downloaded, which can take minutes: `pm job follow {job}` shows the progress"
             ),
@@ -358,11 +340,7 @@ impl State {
     }
 
     /// The managed server of a service, if it has one.
-    pub(crate) fn server_of(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<&Application> {
+    pub(crate) fn server_of(&self, application: ApplicationId, service: &ServiceName) -> Option<&Application> {
         let owner = self.applications.get(&application)?;
         self.applications.get(owner.servers.get(service)?)
     }
@@ -376,43 +354,23 @@ impl State {
     }
 
     /// `db.shop`, or with a number if that is taken.
-    fn name_for_server(
-        &self,
-        owner: &Application,
-        service: &ServiceName,
-    ) -> Result<ApplicationName, Rejection> {
-        let label: String = service
-            .as_str()
-            .chars()
-            .map(|one| {
-                if one.is_ascii_alphanumeric() {
-                    one
-                } else {
-                    '-'
-                }
-            })
-            .take(32)
-            .collect();
+    fn name_for_server(&self, owner: &Application, service: &ServiceName) -> Result<ApplicationName, Rejection> {
+        let label: String =
+            service.as_str().chars().map(|one| if one.is_ascii_alphanumeric() { one } else { '-' }).take(32).collect();
         let label = match label.trim_matches('-') {
             "" => DATA,
             label => label,
         };
-        let free = |workspace: WorkspaceId, name: &ApplicationName| {
-            self.application_by_name(workspace, name).is_none()
-        };
+        let free = |workspace: WorkspaceId, name: &ApplicationName| self.application_by_name(workspace, name).is_none();
         let first = [format!("{label}.{}", owner.name)];
         let others = (2..NAMES_MAX).map(|number| format!("{label}-{number}.{}", owner.name));
         let names = first.into_iter().chain(others);
         let mut names = names.filter_map(|name| ApplicationName::parse(&name).ok());
-        names
-            .find(|name| free(owner.workspace, name))
-            .ok_or_else(|| {
-                let reason = format!(
-                    "could not name the server of `{service}`: `{label}.{}` is taken or too long",
-                    owner.name
-                );
-                RejectionCode::Invalid.with(reason)
-            })
+        names.find(|name| free(owner.workspace, name)).ok_or_else(|| {
+            let reason =
+                format!("could not name the server of `{service}`: `{label}.{}` is taken or too long", owner.name);
+            RejectionCode::Invalid.with(reason)
+        })
     }
 }
 
@@ -463,10 +421,7 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             overlap: None,
             env: std::collections::BTreeMap::new(),
             health: None,
-            stop: StopSpec {
-                signal: server.stop,
-                grace: GRACE,
-            },
+            stop: StopSpec { signal: server.stop, grace: GRACE },
             limits: Limits::default(),
             timeouts: TimeoutsSpec::default(),
             https: HttpsSpec::default(),
@@ -479,9 +434,6 @@ fn spec(server: &Server, name: ApplicationName) -> Result<VersionSpec, NameError
             crons: Vec::new(),
             rules: common::rules::RulesSpec::default(),
         }],
-        services: vec![ServiceSpec::new(
-            ServiceName::parse(DATA)?,
-            PluginName::parse(FILESYSTEM)?,
-        )],
+        services: vec![ServiceSpec::new(ServiceName::parse(DATA)?, PluginName::parse(FILESYSTEM)?)],
     })
 }

@@ -25,14 +25,10 @@ impl Offer {
         check_text("a path", mount_point)?;
         let refuse = |reason: String| Err(RejectionCode::Invalid.with(reason));
         if self.plugin.as_str() != FILESYSTEM || !self.hostname.is_empty() {
-            return refuse(format!(
-                "a path needs the plugin `{FILESYSTEM}`, and no host"
-            ));
+            return refuse(format!("a path needs the plugin `{FILESYSTEM}`, and no host"));
         }
         if !mount_point.starts_with('/') {
-            return refuse(format!(
-                "`{mount_point}` is not an absolute path, such as /mnt/nfs"
-            ));
+            return refuse(format!("`{mount_point}` is not an absolute path, such as /mnt/nfs"));
         }
         match in_use.and_then(|before| before.storage.as_ref()) {
             Some(before) if before.mount_point != *mount_point => {
@@ -51,46 +47,27 @@ impl State {
     /// An offer of shared storage that a workspace may use.
     pub fn shared_storage_for(&self, workspace: &WorkspaceStub) -> Option<PluginName> {
         let mut offers = self.offers.iter();
-        offers
-            .find(|(_, offer)| offer.storage.is_some() && offer.is_for(workspace))
-            .map(|(name, _)| name.clone())
+        offers.find(|(_, offer)| offer.storage.is_some() && offer.is_for(workspace)).map(|(name, _)| name.clone())
     }
 
     /// The shared directories that the processes of a version see.
-    pub(crate) fn shared_directories(
-        &self,
-        application: &Application,
-        version: &Version,
-    ) -> Vec<SharedDirectory> {
+    pub(crate) fn shared_directories(&self, application: &Application, version: &Version) -> Vec<SharedDirectory> {
         let services = version.spec.services.iter();
-        services
-            .filter_map(|service| self.shared_directory(application, service))
-            .collect()
+        services.filter_map(|service| self.shared_directory(application, service)).collect()
     }
 
     /// The folder of a service, if it is a shared directory.
-    pub(super) fn shared_directory(
-        &self,
-        application: &Application,
-        service: &ServiceSpec,
-    ) -> Option<SharedDirectory> {
+    pub(super) fn shared_directory(&self, application: &Application, service: &ServiceSpec) -> Option<SharedDirectory> {
         let Source::Offered(offer) = self.source_of(application.id, service) else {
             return None;
         };
-        offer
-            .storage?
-            .directory(application.id, &application.name, &service.name)
+        offer.storage?.directory(application.id, &application.name, &service.name)
     }
 
     /// Refuses to move a shared directory to another node.
-    pub(crate) fn check_not_shared(
-        &self,
-        application: &Application,
-        name: &ServiceName,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn check_not_shared(&self, application: &Application, name: &ServiceName) -> Result<(), Rejection> {
         let service = application.services.iter().find(|one| one.name == *name);
-        let Some(directory) = service.and_then(|one| self.shared_directory(application, one))
-        else {
+        let Some(directory) = service.and_then(|one| self.shared_directory(application, one)) else {
             return Ok(());
         };
         let reason = format!(

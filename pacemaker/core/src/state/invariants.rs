@@ -59,9 +59,7 @@ impl State {
         }
         for (number, key) in self.needed_objects() {
             let recorded = self.buckets.objects.get(&number);
-            if self.supports(Feature::BucketObjects)
-                && !recorded.is_some_and(|all| all.contains(key))
-            {
+            if self.supports(Feature::BucketObjects) && !recorded.is_some_and(|all| all.contains(key)) {
                 violations.push(format!("backup {key} of bucket {number} is not recorded"));
             }
         }
@@ -96,29 +94,18 @@ impl State {
                 *count = count.saturating_add(1);
             }
             if instance.exposure == Exposure::In && !may_be_exposed(instance) {
-                violations.push(format!(
-                    "instance {} is in the table, but does not serve: {instance:?}",
-                    instance.id
-                ));
+                violations.push(format!("instance {} is in the table, but does not serve: {instance:?}", instance.id));
             }
             if instance.quiet && instance.wants_process() {
-                violations.push(format!(
-                    "instance {} is marked as quiet, but should run",
-                    instance.id
-                ));
+                violations.push(format!("instance {} is marked as quiet, but should run", instance.id));
             }
             if !instance.assigned && instance.goal == InstanceGoal::Running {
-                violations.push(format!(
-                    "instance {} is unassigned, but should run",
-                    instance.id
-                ));
+                violations.push(format!("instance {} is unassigned, but should run", instance.id));
             }
         }
         for ((node, port), count) in ports {
             if count > 1 {
-                violations.push(format!(
-                    "{count} instances share port {port} of node {node}"
-                ));
+                violations.push(format!("{count} instances share port {port} of node {node}"));
             }
         }
         violations
@@ -135,10 +122,7 @@ impl State {
                     || (job.kind == JobKind::Run && owner.runs.contains(&job.id))
             });
             if !job.state.is_final() && !is_owned && !self.procedures.contains_key(&job.id) {
-                violations.push(format!(
-                    "job {} is running, but its application is idle",
-                    job.id
-                ));
+                violations.push(format!("job {} is running, but its application is idle", job.id));
             }
             if job.state.is_final() && (job.finished.is_none() || record.builder.is_some()) {
                 violations.push(format!("job {} is only partly ended", job.id));
@@ -162,28 +146,16 @@ impl State {
         for application in self.applications.values() {
             let id = application.id;
             let warm = application.warm.map(|warm| warm.version);
-            let referenced = [
-                application.current,
-                application.previous,
-                application.exclusive_owner,
-                warm,
-            ];
+            let referenced = [application.current, application.previous, application.exclusive_owner, warm];
             for number in referenced.into_iter().flatten() {
                 if !application.versions.contains_key(&number) {
-                    violations.push(format!(
-                        "application {id} refers to release {number}, which does not exist"
-                    ));
+                    violations.push(format!("application {id} refers to release {number}, which does not exist"));
                 }
             }
             if let Some(job) = application.busy_with()
-                && self
-                    .jobs
-                    .get(&job)
-                    .is_none_or(|record| record.job.state.is_final())
+                && self.jobs.get(&job).is_none_or(|record| record.job.state.is_final())
             {
-                violations.push(format!(
-                    "application {id} is busy with job {job}, which has ended"
-                ));
+                violations.push(format!("application {id} is busy with job {job}, which has ended"));
             }
             if application.switch.is_some() && application.job.is_none() {
                 violations.push(format!("application {id} is switching without a job"));
@@ -204,24 +176,16 @@ impl State {
     }
 
     /// The versions in which instances of each exclusive type should run.
-    fn exclusive_runners(
-        &self,
-        application: &Application,
-    ) -> BTreeMap<InstanceTypeName, BTreeSet<VersionNumber>> {
+    fn exclusive_runners(&self, application: &Application) -> BTreeMap<InstanceTypeName, BTreeSet<VersionNumber>> {
         let mut runners: BTreeMap<InstanceTypeName, BTreeSet<VersionNumber>> = BTreeMap::new();
         for version in application.versions.values() {
             for id in &version.instances {
                 let Some(instance) = self.instances.get(id) else {
                     continue;
                 };
-                let is_exclusive = version
-                    .instance_type(&instance.instance_type)
-                    .is_some_and(|spec| spec.exclusive);
+                let is_exclusive = version.instance_type(&instance.instance_type).is_some_and(|spec| spec.exclusive);
                 if is_exclusive && instance.goal == InstanceGoal::Running {
-                    runners
-                        .entry(instance.instance_type.clone())
-                        .or_default()
-                        .insert(version.number);
+                    runners.entry(instance.instance_type.clone()).or_default().insert(version.number);
                 }
             }
         }
@@ -270,11 +234,7 @@ impl State {
             .map(|node| (node.changed, node.node.id))
             .filter(|(changed, _)| is_touched(changed))
             .collect();
-        let routes: BTreeSet<_> = self
-            .route_changes
-            .iter()
-            .map(|(id, changed)| (*changed, *id))
-            .collect();
+        let routes: BTreeSet<_> = self.route_changes.iter().map(|(id, changed)| (*changed, *id)).collect();
         let mut violations = Vec::new();
         for (id, summary) in &self.briefs {
             if self.nodes.get(id).map(NodeSummary::from) != Some(*summary) {
@@ -282,14 +242,8 @@ impl State {
             }
         }
         for node in self.nodes.values() {
-            if node
-                .starting
-                .is_some_and(|cached| cached != self.count_starting_on(node))
-            {
-                violations.push(format!(
-                    "node {} has the wrong number of starting instances",
-                    node.node.id
-                ));
+            if node.starting.is_some_and(|cached| cached != self.count_starting_on(node)) {
+                violations.push(format!("node {} has the wrong number of starting instances", node.node.id));
             }
         }
         for (name, is_valid) in [
@@ -320,10 +274,7 @@ impl State {
         }
         for application in self.applications.values() {
             if application.versions.len() > VERSIONS_PER_APPLICATION_MAX {
-                violations.push(format!(
-                    "application {} keeps too many releases",
-                    application.id
-                ));
+                violations.push(format!("application {} keeps too many releases", application.id));
             }
             let jobs = self.jobs.values().map(|record| &record.job);
             let jobs = jobs.filter(|job| job.application == application.id);
@@ -331,10 +282,7 @@ impl State {
             let pruned = jobs.clone().next_back().map(|job| job.created);
             let finished = jobs.filter(|job| job.state.is_final() && job.finished < pruned);
             if finished.count() > JOBS_PER_APPLICATION_MAX {
-                violations.push(format!(
-                    "application {} keeps too many jobs",
-                    application.id
-                ));
+                violations.push(format!("application {} keeps too many jobs", application.id));
             }
         }
         if self.once.len() > ONCE_KEYS_MAX || self.once.len() != self.once_order.len() {
@@ -345,9 +293,6 @@ impl State {
 }
 
 fn may_be_exposed(instance: &Instance) -> bool {
-    let serves = matches!(
-        instance.seen.state,
-        InstanceState::Running | InstanceState::Lost
-    );
+    let serves = matches!(instance.seen.state, InstanceState::Running | InstanceState::Lost);
     instance.wants_process() && serves
 }

@@ -22,11 +22,7 @@ const ROUTING: &str = "pgrouting";
 /// The request for the toolchain of a major version with some extensions. None if no toolchain has them.
 fn request(extensions: &[String], major: u32) -> Option<ToolSpec> {
     let has = |prefix: &str| extensions.iter().any(|name| name.starts_with(prefix));
-    let name = if has(tools::POSTGIS) {
-        tools::POSTGIS
-    } else {
-        tools::POSTGRES
-    };
+    let name = if has(tools::POSTGIS) { tools::POSTGIS } else { tools::POSTGRES };
     (!has(ROUTING)).then(|| ToolSpec::new(name, &major.to_string()))
 }
 
@@ -63,38 +59,22 @@ impl Application {
     }
 
     /// The release of a managed server with the newest toolchain of a major version, and those that its data needs.
-    pub(crate) fn spec_with(
-        &self,
-        extensions: &[String],
-        major: u32,
-    ) -> Result<VersionSpec, Rejection> {
+    pub(crate) fn spec_with(&self, extensions: &[String], major: u32) -> Result<VersionSpec, Rejection> {
         let invalid = |reason: String| RejectionCode::Invalid.with(reason);
-        let version = self
-            .current_version()
-            .ok_or_else(|| invalid(format!("`{}` has never run", self.name)))?;
-        let mut added = request(extensions, major)
-            .ok_or_else(|| invalid(format!("no toolchain has the extension `{ROUTING}`: upgrade with the node's programs, without `--to`")))?;
+        let version = self.current_version().ok_or_else(|| invalid(format!("`{}` has never run", self.name)))?;
+        let mut added = request(extensions, major).ok_or_else(|| {
+            invalid(format!(
+                "no toolchain has the extension `{ROUTING}`: upgrade with the node's programs, without `--to`"
+            ))
+        })?;
         // The database keeps an extension that its manifest no longer names.
-        if self
-            .live_toolchain()
-            .is_some_and(|live| live.name == tools::POSTGIS)
-        {
+        if self.live_toolchain().is_some_and(|live| live.name == tools::POSTGIS) {
             tools::POSTGIS.clone_into(&mut added.name);
         }
-        let old_data = self
-            .old_data
-            .iter()
-            .filter_map(|old| old.kept)
-            .map(|kept| kept.from);
-        let needed: Vec<u32> = old_data
-            .chain(self.server_major)
-            .filter(|other| *other != major)
-            .collect();
-        let kept = version
-            .spec
-            .tools()
-            .into_iter()
-            .filter(|tool| major_of(tool).is_some_and(|other| needed.contains(&other)));
+        let old_data = self.old_data.iter().filter_map(|old| old.kept).map(|kept| kept.from);
+        let needed: Vec<u32> = old_data.chain(self.server_major).filter(|other| *other != major).collect();
+        let kept =
+            version.spec.tools().into_iter().filter(|tool| major_of(tool).is_some_and(|other| needed.contains(&other)));
         let tools: Vec<ToolSpec> = kept.cloned().chain([added]).collect();
         let mut spec = (*version.spec).clone();
         spec.set_tools(&tools);
@@ -116,14 +96,11 @@ impl State {
         let mut owners = owner.into_iter().chain(original);
         if let Some(server) = owners.find_map(|owner| self.server_of(owner.id, &service.name)) {
             let reason = "The service has the version of an existing server, which only `pm service upgrade` changes.";
-            return (server.current.is_some() && server.server_major != Some(major))
-                .then_some(reason);
+            return (server.current.is_some() && server.server_major != Some(major)).then_some(reason);
         }
         let offer = self.offers.get(&service.plugin);
         if offer.is_some_and(|offer| offer.is_for(workspace)) {
-            return Some(
-                "The service would be on a shared server, whose version cannot be chosen.",
-            );
+            return Some("The service would be on a shared server, whose version cannot be chosen.");
         }
         let installed = self.newest_installed(kind.runtime, ANY).unwrap_or_default();
         (!self.has_toolchains() && installed.first() != Some(&major))
@@ -131,38 +108,20 @@ impl State {
     }
 
     /// The toolchain for the new managed server of a service; none if it gets the node's program.
-    pub fn tool_for_server(
-        &self,
-        owner: ApplicationId,
-        service: &ServiceSpec,
-        now: Timestamp,
-    ) -> Option<ToolSpec> {
-        let original = self
-            .applications
-            .get(&owner)
-            .and_then(|owner| self.preview_source(owner));
-        if let Some(server) =
-            original.and_then(|original| self.server_of(original.id, &service.name))
-        {
+    pub fn tool_for_server(&self, owner: ApplicationId, service: &ServiceSpec, now: Timestamp) -> Option<ToolSpec> {
+        let original = self.applications.get(&owner).and_then(|owner| self.preview_source(owner));
+        if let Some(server) = original.and_then(|original| self.server_of(original.id, &service.name)) {
             // A preview gets the programs of its original.
-            return request(
-                &service.extensions,
-                major_of(server.live_tool(server.current_version()?)?)?,
-            );
+            return request(&service.extensions, major_of(server.live_tool(server.current_version()?)?)?);
         }
         let kind = server(service.plugin.as_str()).filter(|kind| kind.shared == POSTGRES)?;
         let tool = Tool::of_runtime(kind.runtime)?;
         let installed = self.newest_installed(kind.runtime, ANY);
         let is_suitable = installed.is_some_and(|version| {
-            !tool.has_ended(&version, now)
-                && service
-                    .version
-                    .is_none_or(|major| version.first() == Some(&major))
+            !tool.has_ended(&version, now) && service.version.is_none_or(|major| version.first() == Some(&major))
         });
         let is_plain = service.extensions.is_empty();
-        if !self.has_toolchains()
-            || is_suitable && is_plain && self.has_capability(Capability::OwnTools)
-        {
+        if !self.has_toolchains() || is_suitable && is_plain && self.has_capability(Capability::OwnTools) {
             return None;
         }
         Some(ToolSpec {
@@ -178,21 +137,13 @@ impl State {
         service: &ServiceName,
         major: u32,
     ) -> Option<(ToolSpec, Vec<NodeId>)> {
-        let versions = self
-            .server_of(application, service)?
-            .versions
-            .values()
-            .rev();
+        let versions = self.server_of(application, service)?.versions.values().rev();
         let mut tools = versions.flat_map(|version| version.spec.tools());
         let tool = tools.find(|tool| {
-            tool.toolchain
-                .as_ref()
-                .is_some_and(|found| range::numbers(&found.version).first() == Some(&major))
+            tool.toolchain.as_ref().is_some_and(|found| range::numbers(&found.version).first() == Some(&major))
         })?;
-        let nodes = self
-            .nodes
-            .values()
-            .filter(|node| node.takes_commands() && runs_tools(&node.node.description, [tool]));
+        let nodes =
+            self.nodes.values().filter(|node| node.takes_commands() && runs_tools(&node.node.description, [tool]));
         Some((tool.clone(), nodes.map(|node| node.node.id).collect()))
     }
 
@@ -203,10 +154,7 @@ impl State {
                 continue;
             };
             if let Some(mut fields) = credentials.reveal().as_object().cloned() {
-                fields.insert(
-                    PROGRAMS_CREDENTIAL.to_owned(),
-                    format!("{}/bin", toolchain.directory()).into(),
-                );
+                fields.insert(PROGRAMS_CREDENTIAL.to_owned(), format!("{}/bin", toolchain.directory()).into());
                 *credentials = Hidden::new(fields.into());
             }
             for spec in &mut version.spec.instance_types {

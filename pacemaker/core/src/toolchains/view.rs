@@ -7,12 +7,7 @@ use crate::records::applications::{Application, Version};
 use crate::state::State;
 
 fn view(name: &str, wanted: &str, version: &str) -> ToolView {
-    ToolView {
-        name: name.to_owned(),
-        wanted: wanted.to_owned(),
-        version: version.to_owned(),
-        ..ToolView::default()
-    }
+    ToolView { name: name.to_owned(), wanted: wanted.to_owned(), version: version.to_owned(), ..ToolView::default() }
 }
 
 impl Application {
@@ -37,13 +32,8 @@ impl State {
     pub(crate) fn tool_views(&self, application: &Application, version: &Version) -> Vec<ToolView> {
         let mut views = application.toolchain_views(version);
         if application.serves.is_none() && application.current == Some(version.number) {
-            for runtime in version
-                .spec
-                .runtimes()
-                .filter(|runtime| !runtime.has_own_language())
-            {
-                let installed =
-                    Tool::of_runtime(runtime.plugin.as_str()).zip(self.installed_version(runtime));
+            for runtime in version.spec.runtimes().filter(|runtime| !runtime.has_own_language()) {
+                let installed = Tool::of_runtime(runtime.plugin.as_str()).zip(self.installed_version(runtime));
                 let installed = installed.map(|(tool, found)| ToolView {
                     is_installed: true,
                     ..view(tool.name, &runtime.version, &range::dotted(&found))
@@ -57,17 +47,9 @@ impl State {
     /// True if an application has been built or run with the nodes' programs alone, and so keeps using them.
     pub(crate) fn uses_installed_tools(&self, application: &Application) -> bool {
         self.tool_baseline(application).is_some_and(|version| {
-            let has_commands = version
-                .spec
-                .prepare
-                .iter()
-                .any(|prepare| !prepare.scripts.is_empty());
-            let mut plugins = version
-                .spec
-                .runtimes()
-                .map(|runtime| runtime.plugin.as_str());
-            let has_program =
-                plugins.any(|plugin| plugin == SHELL || Tool::of_runtime(plugin).is_some());
+            let has_commands = version.spec.prepare.iter().any(|prepare| !prepare.scripts.is_empty());
+            let mut plugins = version.spec.runtimes().map(|runtime| runtime.plugin.as_str());
+            let has_program = plugins.any(|plugin| plugin == SHELL || Tool::of_runtime(plugin).is_some());
             version.spec.tools().is_empty() && (has_commands || has_program)
         })
     }

@@ -45,11 +45,7 @@ impl Transition<'_> {
         if !state.supports(Feature::PackageCleanup) {
             return;
         }
-        for application in self
-            .rewritten
-            .iter()
-            .filter_map(|id| state.applications.get(id))
-        {
+        for application in self.rewritten.iter().filter_map(|id| state.applications.get(id)) {
             let packages = application.versions.values().flat_map(Version::packages);
             for package in packages.chain(application.backup_contents()) {
                 if let Some(record) = state.packages.get_mut(&package.digest) {
@@ -98,9 +94,7 @@ impl Transition<'_> {
         if before != Some(&routes) {
             let index = self.ctx.index;
             // Routers get the key for passwords and cookies with the certificates, even if there are none.
-            if self.state.certificates.generation == Generation(0)
-                && routes.values().any(Route::has_rules)
-            {
+            if self.state.certificates.generation == Generation(0) && routes.values().any(Route::has_rules) {
                 self.state.certificates.generation = index;
             }
             self.state.table.insert(id, routes);
@@ -174,11 +168,7 @@ impl Transition<'_> {
             self.state.changed_nodes.insert((index, id));
         }
         for id in uncounted {
-            let count = self
-                .state
-                .nodes
-                .get(&id)
-                .map(|node| self.state.count_starting_on(node));
+            let count = self.state.nodes.get(&id).map(|node| self.state.count_starting_on(node));
             if let Some(node) = self.state.nodes.get_mut(&id) {
                 node.starting = count;
             }

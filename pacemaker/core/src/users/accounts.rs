@@ -45,9 +45,8 @@ impl LogCommand for InviteUser {
     const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let with_grant = self.grant.map_or_else(String::new, |grant| {
-            format!(" with {}", state.describe_grants(&[grant]))
-        });
+        let with_grant =
+            self.grant.map_or_else(String::new, |grant| format!(" with {}", state.describe_grants(&[grant])));
         let text = format!("invited the user `{}`{with_grant}", self.person);
         Some(AuditMessage::access(text))
     }
@@ -59,10 +58,7 @@ impl LogCommand for InviteUser {
             change.state.check_new_user(&self.person)?;
         }
         let mut user = known.unwrap_or_else(|| User::new(now, by));
-        user.invitation = Some(Invitation {
-            hash: self.hash.clone(),
-            expires: now.after(self.ttl),
-        });
+        user.invitation = Some(Invitation { hash: self.hash.clone(), expires: now.after(self.ttl) });
         if let Some(grant) = self.grant {
             change.state.add_grant(&mut user.grants, grant)?;
             if !user.grants.contains(&Grant::ALL) {
@@ -102,10 +98,7 @@ impl LogCommand for RemoveUser {
         let user = user.ok_or_else(|| no_user(name))?;
         state.check_administrators_without(&Administrator::User(name))?;
         // No token may gain rights by this.
-        let rights = Rights {
-            grants: state.grants_of(user),
-            within: None,
-        };
+        let rights = Rights { grants: state.grants_of(user), within: None };
         let owned = state.tokens.iter().filter(|(_, token)| {
             let is_own = token.owner.as_ref() == Some(name);
             self.keeps_tokens && is_own && state.allows(&rights, token.role, token.scope)
@@ -115,9 +108,7 @@ impl LogCommand for RemoveUser {
         let sessions = &mut state.people.sessions;
         sessions.retain(|_, session| session.person != *name);
         state.people.ssh_keys.retain(|_, key| key.person != *name);
-        state.tokens.retain(|hash, token| {
-            token.owner.as_ref() != Some(name) || owned_hashes.contains(hash)
-        });
+        state.tokens.retain(|hash, token| token.owner.as_ref() != Some(name) || owned_hashes.contains(hash));
         for token in state.tokens.values_mut() {
             if token.owner.as_ref() == Some(name) {
                 token.owner = None;
@@ -164,10 +155,9 @@ impl LogCommand for SetRole {
         let before = grants.find(|grant| grant.scope == self.scope);
         let scope = state.describe_scope(self.scope);
         Some(AuditMessage::access(match (self.role, before) {
-            (Some(role), Some(before)) => format!(
-                "gave {grantee} the role `{role}`{scope} instead of `{}`",
-                before.role
-            ),
+            (Some(role), Some(before)) => {
+                format!("gave {grantee} the role `{role}`{scope} instead of `{}`", before.role)
+            }
             (Some(role), None) => format!("gave {grantee} the role `{role}`{scope}"),
             (None, Some(before)) => {
                 format!("removed the role `{}`{scope} from {grantee}", before.role)
@@ -213,9 +203,8 @@ impl LogCommand for SetRole {
             Grantee::Group(name) => {
                 let groups = &mut state.people.groups;
                 if groups.len() >= GROUPS_MAX && !groups.contains_key(name) {
-                    return Err(RejectionCode::LimitExceeded.with(format!(
-                        "{GROUPS_MAX} groups have roles, which is the limit"
-                    )));
+                    return Err(RejectionCode::LimitExceeded
+                        .with(format!("{GROUPS_MAX} groups have roles, which is the limit")));
                 }
                 groups.insert(name.clone(), grants);
             }
@@ -238,11 +227,8 @@ impl LogCommand for SetProvider {
     const NEEDS: Option<Feature> = Some(Feature::Users);
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
-        let name = |provider: Option<&Provider>| {
-            provider
-                .map_or("passwords only", |provider| &provider.issuer)
-                .to_owned()
-        };
+        let name =
+            |provider: Option<&Provider>| provider.map_or("passwords only", |provider| &provider.issuer).to_owned();
         let before = name(state.people.provider.as_ref());
         let after = name(self.provider.as_ref());
         let text = format!("changed the login provider from {before} to {after}");
@@ -264,19 +250,13 @@ impl User {
 
     /// A user without any role yet.
     pub(super) fn new(created: Timestamp, by: Option<String>) -> Self {
-        Self {
-            created,
-            by,
-            ..Self::default()
-        }
+        Self { created, by, ..Self::default() }
     }
 }
 
 /// The refusal for a user that does not exist.
 pub(super) fn no_user(name: &UserName) -> Rejection {
-    RejectionCode::PersonNotFound.with(format!(
-        "there is no user `{name}`: `pm user list` lists them"
-    ))
+    RejectionCode::PersonNotFound.with(format!("there is no user `{name}`: `pm user list` lists them"))
 }
 
 impl State {
@@ -288,9 +268,7 @@ impl State {
     /// The roles of a user, including those of groups.
     pub fn grants_of(&self, user: &User) -> Vec<Grant> {
         let groups = user.groups.iter();
-        let group_grants = groups
-            .filter_map(|group| self.people.groups.get(group))
-            .flatten();
+        let group_grants = groups.filter_map(|group| self.people.groups.get(group)).flatten();
         let mut grants = Vec::new();
         for grant in user.grants.iter().chain(group_grants) {
             if !grants.contains(grant) {
@@ -311,9 +289,8 @@ impl State {
             ));
         }
         if self.people.persons.len() >= USERS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "the cluster has {USERS_MAX} users, which is the limit: remove some"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("the cluster has {USERS_MAX} users, which is the limit: remove some")));
         }
         Ok(())
     }
@@ -323,9 +300,8 @@ impl State {
         grants.retain(|one| one.scope != grant.scope && self.has_scope(one.scope));
         if grants.len() >= GRANTS_MAX {
             return Err(RejectionCode::LimitExceeded.with(format!(
-                    "a user or a group can have at most {GRANTS_MAX} roles: give one for a whole workspace instead"
-                ),
-            ));
+                "a user or a group can have at most {GRANTS_MAX} roles: give one for a whole workspace instead"
+            )));
         }
         grants.push(grant);
         Ok(())

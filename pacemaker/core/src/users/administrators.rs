@@ -26,11 +26,8 @@ impl State {
             let lasts = token.expires.is_none() && token.owner.is_none();
             lasts && token.grant() == Grant::ALL
         });
-        let users = self
-            .people
-            .persons
-            .iter()
-            .filter(|(_, user)| user.password.is_some() && user.grants.contains(&Grant::ALL));
+        let users =
+            self.people.persons.iter().filter(|(_, user)| user.password.is_some() && user.grants.contains(&Grant::ALL));
         first
             .into_iter()
             .chain(tokens.map(|token| Administrator::Token(token.id)))
@@ -39,22 +36,14 @@ impl State {
 
     /// True while the cluster's first token is valid.
     pub(super) fn has_first_token(&self) -> bool {
-        let mut tokens = self
-            .cluster
-            .iter()
-            .flat_map(|cluster| cluster.tokens.values());
+        let mut tokens = self.cluster.iter().flat_map(|cluster| cluster.tokens.values());
         tokens.any(|role| *role == TokenRole::Administrator)
     }
 
     /// Refuses to remove the last administrator.
-    pub(super) fn check_administrators_without(
-        &self,
-        one: &Administrator<'_>,
-    ) -> Result<(), Rejection> {
+    pub(super) fn check_administrators_without(&self, one: &Administrator<'_>) -> Result<(), Rejection> {
         // Removing someone who is not an administrator changes nothing.
-        if !self.administrators().any(|other| other == *one)
-            || self.administrators().any(|other| other != *one)
-        {
+        if !self.administrators().any(|other| other == *one) || self.administrators().any(|other| other != *one) {
             return Ok(());
         }
         Err(RejectionCode::Busy.with("this would remove the last administrator: first create a token with the role `admin` that does not expire, or give \

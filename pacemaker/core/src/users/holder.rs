@@ -42,10 +42,7 @@ impl State {
                 name: token.name.clone(),
                 user: token.owner.clone(),
                 is_login: false,
-                rights: Rights {
-                    grants: vec![token.grant()],
-                    within,
-                },
+                rights: Rights { grants: vec![token.grant()], within },
                 expires: token.expires,
                 last_used: token.last_used,
             });
@@ -58,10 +55,7 @@ impl State {
             });
         }
         if let Some(key) = self.people.ssh_keys.get(hash) {
-            return Some(Holder {
-                last_used: key.last_used,
-                ..self.user(&key.person, key.id)?
-            });
+            return Some(Holder { last_used: key.last_used, ..self.user(&key.person, key.id)? });
         }
         (self.token_role(hash)? == TokenRole::Administrator).then(|| Holder {
             token: None,
@@ -81,10 +75,7 @@ impl State {
             name: name.to_string(),
             user: Some(name.clone()),
             is_login: true,
-            rights: Rights {
-                grants: self.grants_of(self.people.persons.get(name)?),
-                within: None,
-            },
+            rights: Rights { grants: self.grants_of(self.people.persons.get(name)?), within: None },
             expires: None,
             last_used: None,
         })

@@ -8,10 +8,7 @@ use crate::state::State;
 
 impl Grant {
     /// Everything.
-    pub const ALL: Self = Self {
-        role: UserRole::Admin,
-        scope: Scope::Cluster,
-    };
+    pub const ALL: Self = Self { role: UserRole::Admin, scope: Scope::Cluster };
 }
 
 /// The rights of a holder: any of the grants is sufficient, but the user who created a token must have the right too.
@@ -26,10 +23,7 @@ pub struct Rights {
 impl Rights {
     /// The rights of one grant.
     pub fn of(grant: Grant) -> Self {
-        Self {
-            grants: vec![grant],
-            within: None,
-        }
+        Self { grants: vec![grant], within: None }
     }
 
     /// True if they include the role anywhere.
@@ -46,10 +40,7 @@ impl Rights {
     pub fn includes(&self, before: &Self) -> bool {
         let has_all = |now: &[Grant], before: &[Grant]| before.iter().all(|one| now.contains(one));
         has_all(&self.grants, &before.grants)
-            && has_all(
-                self.within.as_deref().unwrap_or_default(),
-                before.within.as_deref().unwrap_or_default(),
-            )
+            && has_all(self.within.as_deref().unwrap_or_default(), before.within.as_deref().unwrap_or_default())
     }
 
     fn all(&self, holds: impl Fn(&[Grant]) -> bool) -> bool {
@@ -62,21 +53,15 @@ impl State {
     pub fn allows(&self, rights: &Rights, role: UserRole, scope: Scope) -> bool {
         // Roles for an application also apply to its previews.
         let original = match scope {
-            Scope::Application(id) if self.supports(Feature::Previews) => self
-                .applications
-                .get(&id)
-                .and_then(|one| self.preview_source(one)),
+            Scope::Application(id) if self.supports(Feature::Previews) => {
+                self.applications.get(&id).and_then(|one| self.preview_source(one))
+            }
             Scope::Application(_) | Scope::Workspace(_) | Scope::Cluster => None,
         };
         let covers = |granted| {
-            self.covers(granted, scope)
-                || original.is_some_and(|one| self.covers(granted, Scope::Application(one.id)))
+            self.covers(granted, scope) || original.is_some_and(|one| self.covers(granted, Scope::Application(one.id)))
         };
-        rights.all(|grants| {
-            grants
-                .iter()
-                .any(|grant| grant.role >= role && covers(grant.scope))
-        })
+        rights.all(|grants| grants.iter().any(|grant| grant.role >= role && covers(grant.scope)))
     }
 
     /// True while the scope of a role exists.

@@ -30,33 +30,21 @@ impl State {
     pub fn deployment_scope(&self, stub: &WorkspaceStub, name: &ApplicationName) -> Option<Scope> {
         let workspace = self.workspace_by_stub(stub)?.id;
         let application = self.application_by_name(workspace, name);
-        Some(
-            application.map_or(Scope::Workspace(workspace), |application| {
-                Scope::Application(application.id)
-            }),
-        )
+        Some(application.map_or(Scope::Workspace(workspace), |application| Scope::Application(application.id)))
     }
 
     /// The scope of a job.
     pub fn job_scope(&self, job: JobId) -> Option<Scope> {
         let id = self.jobs.get(&job)?.job.application;
-        Some(if id == common::job::CLUSTER {
-            Scope::Cluster
-        } else {
-            Scope::Application(id)
-        })
+        Some(if id == common::job::CLUSTER { Scope::Cluster } else { Scope::Application(id) })
     }
 
     /// The scope of an instance, including a removed one that has left a log.
     pub fn instance_scope(&self, instance: InstanceId) -> Option<Scope> {
-        let placed = self
-            .instances
-            .get(&instance)
-            .map(|placed| placed.application);
+        let placed = self.instances.get(&instance).map(|placed| placed.application);
         let application = placed.or_else(|| {
             let mut applications = self.applications.values();
-            let past_owner =
-                applications.find(|one| one.gone.iter().any(|gone| gone.id == instance));
+            let past_owner = applications.find(|one| one.gone.iter().any(|gone| gone.id == instance));
             past_owner.map(|application| application.id)
         });
         application.map(Scope::Application)
@@ -93,9 +81,6 @@ impl State {
             }
         };
         let workspace = workspace.and_then(|id| self.workspaces.get(&id));
-        (
-            workspace.map(|workspace| workspace.stub.clone()),
-            application,
-        )
+        (workspace.map(|workspace| workspace.stub.clone()), application)
     }
 }

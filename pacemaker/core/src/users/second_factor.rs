@@ -28,19 +28,12 @@ pub struct SetSecondFactor {
 
 impl LogCommand for SetSecondFactor {
     fn needs(&self) -> Option<Feature> {
-        Some(
-            self.factor
-                .as_ref()
-                .map_or(Feature::SecondFactor, SecondFactor::feature),
-        )
+        Some(self.factor.as_ref().map_or(Feature::SecondFactor, SecondFactor::feature))
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let setting = self.factor.as_ref().map_or("off", |_| "on");
-        Some(AuditMessage::access(format!(
-            "turned {setting} two-factor authentication for `{}`",
-            self.person
-        )))
+        Some(AuditMessage::access(format!("turned {setting} two-factor authentication for `{}`", self.person)))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -65,11 +58,7 @@ impl LogCommand for SetSecondFactor {
 
 impl SecondFactor {
     pub(super) const fn feature(&self) -> Feature {
-        if self.recovery.is_empty() {
-            Feature::SecondFactor
-        } else {
-            Feature::RecoveryCodes
-        }
+        if self.recovery.is_empty() { Feature::SecondFactor } else { Feature::RecoveryCodes }
     }
 }
 
@@ -86,8 +75,7 @@ impl User {
         }
         let unused = code.filter(|code| code.key == factor.key && code.step > factor.step);
         let code = unused.ok_or_else(|| {
-            RejectionCode::LoginRefused
-                .with("the code is missing or was already used: log in again with the next one")
+            RejectionCode::LoginRefused.with("the code is missing or was already used: log in again with the next one")
         })?;
         factor.step = code.step;
         Ok(())

@@ -70,19 +70,13 @@ pub struct Claims {
 
 impl LogCommand for LogIn {
     fn needs(&self) -> Option<Feature> {
-        Some(
-            self.code
-                .as_ref()
-                .map_or(Feature::Users, SecondFactor::feature),
-        )
+        Some(self.code.as_ref().map_or(Feature::Users, SecondFactor::feature))
     }
 
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut text = format!("set a password for `{}`", self.person);
         let user = state.people.persons.get(&self.person);
-        if matches!(self.proof, Proof::Invitation(_))
-            && user.is_some_and(|user| user.second_factor.is_some())
-        {
+        if matches!(self.proof, Proof::Invitation(_)) && user.is_some_and(|user| user.second_factor.is_some()) {
             text.push_str(" with an invitation, which turned off two-factor authentication");
         }
         self.password.is_some().then(|| AuditMessage::access(text))
@@ -93,9 +87,7 @@ impl LogCommand for LogIn {
         let state = &mut *change.state;
         let hash = self.hash.as_str();
         if state.holder(hash).is_some() || state.token_role(hash).is_some() {
-            return Err(refused(
-                "a token already has this secret: create another one",
-            ));
+            return Err(refused("a token already has this secret: create another one"));
         }
         let (name, mut user) = self.authenticate(state, now)?;
         match &self.proof {
@@ -149,39 +141,25 @@ impl LogCommand for LogIn {
 
 impl LogIn {
     /// Returns the user if the proof is still valid.
-    pub(crate) fn authenticate(
-        &self,
-        state: &State,
-        now: Timestamp,
-    ) -> Result<(UserName, User), Rejection> {
+    pub(crate) fn authenticate(&self, state: &State, now: Timestamp) -> Result<(UserName, User), Rejection> {
         let users = &state.people.persons;
         let by_name = users.get(&self.person);
         let found = match &self.proof {
-            Proof::Password(checked) => {
-                by_name.filter(|user| user.password.as_ref() == Some(checked))
-            }
+            Proof::Password(checked) => by_name.filter(|user| user.password.as_ref() == Some(checked)),
             Proof::Invitation(hash) => by_name.filter(|user| {
                 let invitation = user.invitation.as_ref();
                 user.is_invited(now) && invitation.is_some_and(|one| one.hash == *hash)
             }),
             Proof::Provider(claims) => return self.user_from_claims(state, claims, now),
         };
-        let user =
-            found.ok_or_else(|| refused("this login is not valid any more: log in again"))?;
+        let user = found.ok_or_else(|| refused("this login is not valid any more: log in again"))?;
         Ok((self.person.clone(), user.clone()))
     }
 
-    fn user_from_claims(
-        &self,
-        state: &State,
-        claims: &Claims,
-        now: Timestamp,
-    ) -> Result<(UserName, User), Rejection> {
+    fn user_from_claims(&self, state: &State, claims: &Claims, now: Timestamp) -> Result<(UserName, User), Rejection> {
         let users = &state.people;
         if users.said.contains_key(&claims.said) {
-            return Err(refused(
-                "this response of the provider has already been used: log in again",
-            ));
+            return Err(refused("this response of the provider has already been used: log in again"));
         }
         let mut accounts = users.persons.iter();
         let is_known = |user: &User| user.subject.as_ref() == Some(&claims.subject);
@@ -190,20 +168,16 @@ impl LogIn {
         }
         match users.persons.get(&self.person) {
             // Otherwise, someone could take a colleague's name, and get the roles that are meant for the colleague.
-            None if !claims.is_verified && self.person.as_str().contains('@') => {
-                Err(refused(format!(
-                    "the provider has not verified the address `{}`. If only its administrators can change addresses, use `pm user provider … --trust-addresses`",
-                    self.person
-                )))
-            }
+            None if !claims.is_verified && self.person.as_str().contains('@') => Err(refused(format!(
+                "the provider has not verified the address `{}`. If only its administrators can change addresses, use `pm user provider … --trust-addresses`",
+                self.person
+            ))),
             None => {
                 state.check_new_user(&self.person)?;
                 Ok((self.person.clone(), User::new(now, None)))
             }
             // An invitation to an e-mail address is for its verified owner.
-            Some(user) if claims.is_verified && user.is_invited(now) => {
-                Ok((self.person.clone(), user.clone()))
-            }
+            Some(user) if claims.is_verified && user.is_invited(now) => Ok((self.person.clone(), user.clone())),
             Some(_) => Err(refused(format!(
                 "`{0}` already exists, and logs in another way: ask an administrator to invite `{0}` again (`pm user invite {0}`), or to remove that user",
                 self.person
@@ -242,14 +216,9 @@ fn without_roles(name: &UserName, groups: &BTreeSet<String>) -> Rejection {
     let listed: Vec<String> = listed.map(|group| format!("`{group}`")).collect();
     let detail = match listed.is_empty() {
         true => "the provider lists no groups".to_owned(),
-        false => format!(
-            "none of the groups that the provider lists has a role ({})",
-            listed.join(", ")
-        ),
+        false => format!("none of the groups that the provider lists has a role ({})", listed.join(", ")),
     };
-    refused(format!(
-        "`{name}` has no role here, and {detail}: ask an administrator for one (`pm user role`)"
-    ))
+    refused(format!("`{name}` has no role here, and {detail}: ask an administrator for one (`pm user role`)"))
 }
 
 impl State {
@@ -257,16 +226,12 @@ impl State {
     fn evict_sessions(&mut self, name: &UserName, now: Timestamp) {
         let sessions = &mut self.people.sessions;
         sessions.retain(|_, session| now < session.expires);
-        let user_sessions = sessions
-            .iter()
-            .filter(|(_, session)| session.person == *name);
+        let user_sessions = sessions.iter().filter(|(_, session)| session.person == *name);
         let user_sessions: Vec<_> = user_sessions.collect();
         if user_sessions.len() < SESSIONS_PER_USER_MAX {
             return;
         }
-        let oldest = user_sessions
-            .iter()
-            .min_by_key(|(_, session)| session.last_used);
+        let oldest = user_sessions.iter().min_by_key(|(_, session)| session.last_used);
         if let Some(hash) = oldest.map(|(hash, _)| (*hash).clone()) {
             sessions.remove(&hash);
         }

@@ -63,10 +63,8 @@ impl LogCommand for AddSshKey {
         let keys = &mut change.state.people.ssh_keys;
         let user_keys = keys.values().filter(|key| key.person == self.person);
         if user_keys.count() >= SSH_KEYS_PER_USER_MAX {
-            let reason = format!(
-                "`{}` has {SSH_KEYS_PER_USER_MAX} SSH keys, which is the limit: remove some",
-                self.person
-            );
+            let reason =
+                format!("`{}` has {SSH_KEYS_PER_USER_MAX} SSH keys, which is the limit: remove some", self.person);
             return Err(RejectionCode::LimitExceeded.with(reason));
         }
         let key = SshKey {
@@ -150,8 +148,7 @@ impl State {
         let only = first.filter(|first| granted.all(|other| other.as_ref() == Some(first)));
         only.or_else(|| {
             let all = self.workspaces.values().map(|workspace| &workspace.stub);
-            all.min_by_key(|stub| stub.as_str() != DEFAULT_WORKSPACE)
-                .cloned()
+            all.min_by_key(|stub| stub.as_str() != DEFAULT_WORKSPACE).cloned()
         })
     }
 }

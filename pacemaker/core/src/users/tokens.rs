@@ -27,10 +27,7 @@ pub const ADMINISTRATOR: &str = "administrator";
 
 impl AccessToken {
     pub(super) fn grant(&self) -> Grant {
-        Grant {
-            role: self.role,
-            scope: self.scope,
-        }
+        Grant { role: self.role, scope: self.scope }
     }
 }
 
@@ -67,43 +64,31 @@ impl LogCommand for CreateToken {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         check_text("a token's name", &self.name)?;
         if self.name == ADMINISTRATOR || self.name.starts_with("node ") {
-            return Err(RejectionCode::Invalid.with(format!(
-                "the name `{}` is reserved: choose another one",
-                self.name
-            )));
+            return Err(
+                RejectionCode::Invalid.with(format!("the name `{}` is reserved: choose another one", self.name))
+            );
         }
         let hash = self.hash.as_str();
         if change.state.holder(hash).is_some() || change.state.token_role(hash).is_some() {
-            return Err(
-                RejectionCode::Invalid.with("a token already has this secret: use another secret")
-            );
+            return Err(RejectionCode::Invalid.with("a token already has this secret: use another secret"));
         }
-        if change
-            .state
-            .tokens
-            .values()
-            .any(|token| token.name == self.name)
-        {
-            return Err(RejectionCode::Invalid.with(format!(
-                "a token is already called `{}`: revoke it first, or choose another name",
-                self.name
-            )));
+        if change.state.tokens.values().any(|token| token.name == self.name) {
+            return Err(RejectionCode::Invalid
+                .with(format!("a token is already called `{}`: revoke it first, or choose another name", self.name)));
         }
         let parsed: Result<UserName, _> = self.name.parse();
         if parsed.is_ok_and(|name| change.state.people.persons.contains_key(&name)) {
             return Err(RejectionCode::Invalid.with(format!(
-                    "a user is already called `{}`, so the audit log would be ambiguous: choose another name",
-                    self.name
-                ),
-            ));
+                "a user is already called `{}`, so the audit log would be ambiguous: choose another name",
+                self.name
+            )));
         }
         if let Some(owner) = &self.owner {
             check_user_token(change.state, owner, &self.name)?;
         }
         if change.state.tokens.len() >= TOKENS_MAX {
-            return Err(RejectionCode::LimitExceeded.with(format!(
-                "the cluster has {TOKENS_MAX} tokens, which is the limit: revoke some"
-            )));
+            return Err(RejectionCode::LimitExceeded
+                .with(format!("the cluster has {TOKENS_MAX} tokens, which is the limit: revoke some")));
         }
         let token = AccessToken {
             id: TokenId(change.index().0),
@@ -124,22 +109,16 @@ impl LogCommand for CreateToken {
 /// Checks the name and number of a user's own tokens.
 fn check_user_token(state: &State, owner: &UserName, name: &str) -> Result<(), Rejection> {
     if !state.people.persons.contains_key(owner) {
-        return Err(
-            RejectionCode::PersonNotFound.with(format!("the user `{owner}` has just been removed"))
-        );
+        return Err(RejectionCode::PersonNotFound.with(format!("the user `{owner}` has just been removed")));
     }
     if name.contains('@') {
-        return Err(RejectionCode::Invalid
-            .with("a token's name cannot contain `@`, because it would look like a user"));
+        return Err(RejectionCode::Invalid.with("a token's name cannot contain `@`, because it would look like a user"));
     }
     let tokens = state.tokens.values();
-    let count = tokens
-        .filter(|token| token.owner.as_ref() == Some(owner))
-        .count();
+    let count = tokens.filter(|token| token.owner.as_ref() == Some(owner)).count();
     if count >= TOKENS_PER_USER_MAX {
-        return Err(RejectionCode::LimitExceeded.with(format!(
-            "`{owner}` has {TOKENS_PER_USER_MAX} tokens, which is the limit: revoke some"
-        )));
+        return Err(RejectionCode::LimitExceeded
+            .with(format!("`{owner}` has {TOKENS_PER_USER_MAX} tokens, which is the limit: revoke some")));
     }
     Ok(())
 }
@@ -157,9 +136,7 @@ impl LogCommand for RevokeToken {
     fn audit(&self, state: &State) -> Option<AuditMessage> {
         let mut tokens = state.tokens.values();
         let token = tokens.find(|token| token.id == self.token);
-        let (name, grant) = token.map_or((ADMINISTRATOR, Grant::ALL), |token| {
-            (token.name.as_str(), token.grant())
-        });
+        let (name, grant) = token.map_or((ADMINISTRATOR, Grant::ALL), |token| (token.name.as_str(), token.grant()));
         let roles = state.describe_grants(&[grant]);
         let text = format!("revoked the token `{name}`, which had {roles}");
         Some(AuditMessage::access(text))
@@ -172,10 +149,8 @@ impl LogCommand for RevokeToken {
             id => state.tokens.values().any(|token| token.id == id),
         };
         if !exists {
-            return Err(RejectionCode::TokenNotFound.with(format!(
-                "there is no token {}: `pm user token list` lists them",
-                self.token
-            )));
+            return Err(RejectionCode::TokenNotFound
+                .with(format!("there is no token {}: `pm user token list` lists them", self.token)));
         }
         state.check_administrators_without(&match self.token {
             FIRST => Administrator::First,
@@ -185,9 +160,7 @@ impl LogCommand for RevokeToken {
         if self.token == FIRST
             && let Some(cluster) = &mut state.cluster
         {
-            cluster
-                .tokens
-                .retain(|_, role| *role != TokenRole::Administrator);
+            cluster.tokens.retain(|_, role| *role != TokenRole::Administrator);
         }
         Ok(Outcome::Done)
     }

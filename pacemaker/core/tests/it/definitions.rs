@@ -26,17 +26,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::comparison::Difference;
 use common::assignment::service_credentials;
-use common::id::{
-    ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, PluginName, WorkspaceStub,
-};
+use common::id::{ApplicationName, Generation, InstanceId, InstanceTypeName, JobId, PluginName, WorkspaceStub};
 use common::job::JobState;
 use common::manifest::runtime::IMAGE;
 use common::node::Role;
 use common::time::Span;
 use common::workspace::PREVIEW_OF;
 use pacemaker_core::command::{
-    Command, CreateWorkspace, Outcome, RecordBackup, RecordLoaded, RecordServices, RegisterNode,
-    Rejection,
+    Command, CreateWorkspace, Outcome, RecordBackup, RecordLoaded, RecordServices, RegisterNode, Rejection,
 };
 use pacemaker_core::data::DueBackup;
 use pacemaker_core::definition::Baseline;
@@ -111,13 +108,10 @@ fn world_with(manifest: &str) -> World {
 fn world_offering(seed: u64, runtime: &str, versions: &[&str]) -> World {
     let mut world = World::new(seed, 1);
     let mut description = node(1, &[Role::Heart, Role::Router]);
-    description.runtimes.insert(
-        PluginName::parse(runtime).unwrap(),
-        versions.iter().copied().map(str::to_owned).collect(),
-    );
-    world
-        .apply(&Command::RegisterNode(RegisterNode { description }))
-        .unwrap();
+    description
+        .runtimes
+        .insert(PluginName::parse(runtime).unwrap(), versions.iter().copied().map(str::to_owned).collect());
+    world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
     world
 }
 
@@ -125,11 +119,7 @@ fn add_workspaces(world: &mut World) {
     let original = application(world, DEFAULT).id;
     let preview_tags = BTreeMap::from([(PREVIEW_OF.to_owned(), serde_json::json!(original.0))]);
     for (name, tags) in [(LIVE, BTreeMap::new()), (PREVIEW, preview_tags)] {
-        let create = CreateWorkspace {
-            name: name.to_owned(),
-            stub: stub(name),
-            tags,
-        };
+        let create = CreateWorkspace { name: name.to_owned(), stub: stub(name), tags };
         world.apply(&Command::CreateWorkspace(create)).unwrap();
     }
 }
@@ -145,14 +135,9 @@ fn definition(world: &World, workspace: &str) -> Definition {
 /// The instance and process ID of each live process of a type in the current release.
 fn processes(world: &World, workspace: &str, of: &str) -> BTreeSet<(InstanceId, u32)> {
     let current = application(world, workspace).current_version().unwrap();
-    let all = world
-        .hearts
-        .values()
-        .flat_map(|heart| heart.processes.values());
+    let all = world.hearts.values().flat_map(|heart| heart.processes.values());
     all.filter(|one| {
-        one.is_alive
-            && one.assigned.instance_type.as_str() == of
-            && current.instances.contains(&one.assigned.id)
+        one.is_alive && one.assigned.instance_type.as_str() == of && current.instances.contains(&one.assigned.id)
     })
     .map(|one| (one.assigned.id, one.pid))
     .collect()
@@ -164,13 +149,8 @@ fn submit(world: &mut World, command: &Command) -> Result<(Outcome, Vec<Differen
     let (before, mut baselines) = (world.state.clone(), Vec::new());
     Baseline::record(&mut baselines, &before, command);
     let result = world.apply(command);
-    assert!(
-        result.is_ok() || world.state == before,
-        "{result:?} left a trace"
-    );
-    let comparison = baselines
-        .iter()
-        .flat_map(|one| one.compare(&world.state, &world.reports));
+    assert!(result.is_ok() || world.state == before, "{result:?} left a trace");
+    let comparison = baselines.iter().flat_map(|one| one.compare(&world.state, &world.reports));
     Ok((result?, comparison.collect()))
 }
 
@@ -178,20 +158,12 @@ fn submit(world: &mut World, command: &Command) -> Result<(Outcome, Vec<Differen
 fn try_run(world: &mut World, command: &Command) -> Result<Vec<Difference>, Rejection> {
     let (outcome, comparison) = submit(world, command)?;
     if let Outcome::Job { job, .. } = outcome {
-        assert_eq!(
-            finish(world, job),
-            JobState::Succeeded,
-            "{:#?}",
-            world.job(job)
-        );
+        assert_eq!(finish(world, job), JobState::Succeeded, "{:#?}", world.job(job));
     }
     Ok(comparison)
 }
 
-fn run(
-    world: &mut World,
-    request: impl FnOnce(&mut World) -> requests::Request,
-) -> Vec<Difference> {
+fn run(world: &mut World, request: impl FnOnce(&mut World) -> requests::Request) -> Vec<Difference> {
     let command = request(world).unwrap();
     try_run(world, &command).unwrap()
 }
@@ -207,12 +179,7 @@ fn edit(world: &mut World, change: impl FnOnce(&mut Definition)) -> Vec<Differen
 
 /// Begins a job whose release has this behaviour.
 fn begin(world: &mut World, command: &Command, behaviour: Behaviour) -> JobId {
-    let Outcome::Job {
-        job,
-        application,
-        version,
-    } = world.apply(command).unwrap()
-    else {
+    let Outcome::Job { job, application, version } = world.apply(command).unwrap() else {
         panic!("{command:?} began no job");
     };
     world.behaviours.insert((application, version), behaviour);
@@ -228,11 +195,7 @@ fn finish(world: &mut World, job: JobId) -> JobState {
 fn serve_until(world: &mut World, condition: impl Fn(&World) -> bool) {
     let deadline = world.now.after(Span::seconds(60));
     while !condition(world) {
-        assert!(
-            world.now < deadline,
-            "stuck: {:#?}",
-            world.state.jobs(None, None, 3)
-        );
+        assert!(world.now < deadline, "stuck: {:#?}", world.state.jobs(None, None, 3));
         serve(world);
     }
 }
@@ -244,10 +207,7 @@ fn serve(world: &mut World) {
         advance_order(world, due);
     }
     for work in world.state.service_work(Generation(0)) {
-        let record = RecordServices {
-            job: work.job,
-            credentials: service_credentials(&work.services),
-        };
+        let record = RecordServices { job: work.job, credentials: service_credentials(&work.services) };
         world.apply(&Command::RecordServices(record)).unwrap();
     }
     world.step();
@@ -256,9 +216,7 @@ fn serve(world: &mut World) {
 /// A restore loads its data first, and replaces the live data when its set is ready.
 fn advance_order(world: &mut World, due: DueBackup) {
     if due.order.replaces_data() && due.order.stage.is_none() {
-        world
-            .apply(&Command::RecordLoaded(RecordLoaded::of(&due)))
-            .unwrap();
+        world.apply(&Command::RecordLoaded(RecordLoaded::of(&due))).unwrap();
     } else if due.order.stage != Some(OrderStage::Loaded) {
         end_order(world, due, None);
     }
@@ -269,25 +227,17 @@ fn end_order(world: &mut World, due: DueBackup, failure: Option<&str>) {
     let rows = world.rows.get(&service).cloned().unwrap_or_default();
     let content = world.upload(&format!("backup of {rows:?}"));
     world.backed_up_rows.insert(content.digest.clone(), rows);
-    let source = due
-        .order
-        .source()
-        .filter(|_| due.order.replaces_data() && failure.is_none());
+    let source = due.order.source().filter(|_| due.order.replaces_data() && failure.is_none());
     let location = source.map_or(BackupLocation::Pacemakers, |source| {
         let restored = world.backed_up_rows[&source.content.digest].clone();
         world.rows.insert(service, restored);
-        BackupLocation::Beside {
-            order: due.order.order,
-            is_part: false,
-        }
+        BackupLocation::Beside { order: due.order.order, is_part: false }
     });
     let record = RecordBackup {
         application: due.application,
         service: due.service,
         order: due.order.order,
-        outcome: failure.map_or(Ok(Some((content, location))), |reason| {
-            Err(reason.to_owned())
-        }),
+        outcome: failure.map_or(Ok(Some((content, location))), |reason| Err(reason.to_owned())),
         restored_size: None,
         reading: (!due.order.replaces_data()).then(|| *BackupReadInfo::dated(world.now)),
     };

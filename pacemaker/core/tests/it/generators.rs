@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::application::{
-    CronSpec, HttpsSpec, InstanceTypeSpec, Limits, MissedPolicy, Overlap, PlacementSpec,
-    PrepareSpec, Program, RuntimeSpec, ShellScript, StopSpec, TimeoutsSpec, VersionSpec,
+    CronSpec, HttpsSpec, InstanceTypeSpec, Limits, MissedPolicy, Overlap, PlacementSpec, PrepareSpec, Program,
+    RuntimeSpec, ShellScript, StopSpec, TimeoutsSpec, VersionSpec,
 };
 use common::assignment::PackageReference;
 use common::digest::Digest;
@@ -20,19 +20,14 @@ use crate::crons::world::cron;
 pub(crate) const CLUSTER_HOSTNAME: &str = "cluster.test";
 
 pub(crate) fn package(content: &str) -> PackageReference {
-    PackageReference {
-        digest: Digest::of(content.as_bytes()),
-        size: content.len() as u64,
-    }
+    PackageReference { digest: Digest::of(content.as_bytes()), size: content.len() as u64 }
 }
 
 pub(crate) fn shell_runtime() -> RuntimeSpec {
     RuntimeSpec {
         plugin: PluginName::parse(runtime::SHELL).unwrap(),
         version: "1".to_owned(),
-        program: Program::Command {
-            launch_command: "serve %(port)d".to_owned(),
-        },
+        program: Program::Command { launch_command: "serve %(port)d".to_owned() },
         tools: Vec::new(),
     }
 }
@@ -52,10 +47,7 @@ pub(crate) fn instance_type(name: &str, quantity: u32) -> InstanceTypeSpec {
         overlap: None,
         env: BTreeMap::new(),
         health: None,
-        stop: StopSpec {
-            grace: Span(300),
-            ..StopSpec::default()
-        },
+        stop: StopSpec { grace: Span(300), ..StopSpec::default() },
         limits: Limits::default(),
         timeouts: TimeoutsSpec::default(),
         https: HttpsSpec::default(),
@@ -71,30 +63,18 @@ pub(crate) fn instance_type(name: &str, quantity: u32) -> InstanceTypeSpec {
 }
 
 pub(crate) fn exclusive_type(name: &str, quantity: u32) -> InstanceTypeSpec {
-    InstanceTypeSpec {
-        exclusive: true,
-        ..instance_type(name, quantity)
-    }
+    InstanceTypeSpec { exclusive: true, ..instance_type(name, quantity) }
 }
 
 pub(crate) fn standalone_type(name: &str, quantity: u32) -> InstanceTypeSpec {
-    InstanceTypeSpec {
-        standalone: true,
-        ..instance_type(name, quantity)
-    }
+    InstanceTypeSpec { standalone: true, ..instance_type(name, quantity) }
 }
 
 pub(crate) fn with_hostname(spec: InstanceTypeSpec, hostname: &str) -> InstanceTypeSpec {
-    InstanceTypeSpec {
-        hostnames: vec![HostPattern::parse(hostname).unwrap()],
-        ..spec
-    }
+    InstanceTypeSpec { hostnames: vec![HostPattern::parse(hostname).unwrap()], ..spec }
 }
 
-pub(crate) fn version_spec(
-    application: &str,
-    instance_types: Vec<InstanceTypeSpec>,
-) -> VersionSpec {
+pub(crate) fn version_spec(application: &str, instance_types: Vec<InstanceTypeSpec>) -> VersionSpec {
     VersionSpec {
         skips_comparison: false,
         standby: false,
@@ -116,9 +96,7 @@ pub(crate) fn with_prepare(spec: VersionSpec) -> VersionSpec {
         prepare: Some(PrepareSpec {
             apt: Vec::new(),
             runtime: Some(shell_runtime()),
-            scripts: vec![ShellScript {
-                commands: vec!["make".to_owned()],
-            }],
+            scripts: vec![ShellScript { commands: vec!["make".to_owned()] }],
             env: BTreeMap::new(),
             is_clean: false,
         }),
@@ -137,10 +115,7 @@ pub(crate) fn node(number: u64, roles: &[Role]) -> NodeDescription {
         tags: BTreeMap::new(),
         zone: None,
         runtimes: if has_heart {
-            BTreeMap::from([(
-                PluginName::parse(runtime::SHELL).unwrap(),
-                vec!["1".to_owned()],
-            )])
+            BTreeMap::from([(PluginName::parse(runtime::SHELL).unwrap(), vec!["1".to_owned()])])
         } else {
             BTreeMap::new()
         },
@@ -255,12 +230,7 @@ impl Shape {
             web = with_hostname(web, &format!("host{number}.example.com"));
         }
         if let Some(overlap) = self.cron {
-            let tick = CronSpec {
-                overlap,
-                retries: 1,
-                missed: MissedPolicy::Once,
-                ..cron("tick", "* * * * *")
-            };
+            let tick = CronSpec { overlap, retries: 1, missed: MissedPolicy::Once, ..cron("tick", "* * * * *") };
             web.crons = vec![tick, cron("tock", "*/3 * * * *")];
         }
         let mut types = vec![web];
@@ -271,11 +241,7 @@ impl Shape {
             types.push(standalone_type("work", quantity.min(2)));
         }
         let spec = version_spec(&format!("app{application}"), types);
-        if self.has_prepare {
-            with_prepare(spec)
-        } else {
-            spec
-        }
+        if self.has_prepare { with_prepare(spec) } else { spec }
     }
 }
 
@@ -341,10 +307,7 @@ fn op() -> impl Strategy<Value = Op> {
 }
 
 fn target() -> impl Strategy<Value = Target> {
-    (any::<u8>(), 1..5_u8).prop_map(|(application, version)| Target {
-        application,
-        version,
-    })
+    (any::<u8>(), 1..5_u8).prop_map(|(application, version)| Target { application, version })
 }
 
 fn shape() -> impl Strategy<Value = Shape> {
@@ -355,23 +318,17 @@ fn shape() -> impl Strategy<Value = Shape> {
         proptest::option::weighted(0.4, 0..3_u8),
         proptest::option::weighted(0.6, overlap()),
     )
-        .prop_map(
-            |(has_prepare, has_exclusive, has_standalone, hostname, cron)| Shape {
-                has_prepare,
-                has_exclusive,
-                has_standalone,
-                hostname,
-                cron,
-            },
-        )
+        .prop_map(|(has_prepare, has_exclusive, has_standalone, hostname, cron)| Shape {
+            has_prepare,
+            has_exclusive,
+            has_standalone,
+            hostname,
+            cron,
+        })
 }
 
 fn overlap() -> impl Strategy<Value = Overlap> {
-    prop_oneof![
-        Just(Overlap::Allow),
-        Just(Overlap::Forbid),
-        Just(Overlap::Replace)
-    ]
+    prop_oneof![Just(Overlap::Allow), Just(Overlap::Forbid), Just(Overlap::Replace)]
 }
 
 fn random_report() -> impl Strategy<Value = (u8, InstanceState, Option<u16>)> {

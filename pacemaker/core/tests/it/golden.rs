@@ -35,10 +35,7 @@ fn snapshot_in_the_first_format_still_loads() {
     assert_eq!(state.applications().len(), 3);
     assert!(!state.routes().routes.is_empty());
     assert!(!state.jobs(None, None, 100).is_empty());
-    let reports = NodeReports {
-        elected: Timestamp(u64::MAX),
-        ..NodeReports::default()
-    };
+    let reports = NodeReports { elected: Timestamp(u64::MAX), ..NodeReports::default() };
     assert!(plan(&state, &reports, Timestamp(u64::MAX)).len() < 256);
     let again = rmp_serde::to_vec_named(&state).unwrap();
     assert_eq!(rmp_serde::from_slice::<State>(&again).unwrap(), state);
@@ -80,12 +77,7 @@ fn snapshot_from_a_newer_pm_version_is_rejected_with_the_reason() {
 
     let error = serde_json::from_value::<State>(value).unwrap_err();
 
-    assert!(
-        error
-            .to_string()
-            .contains(&FormatError { found }.to_string()),
-        "{error}"
-    );
+    assert!(error.to_string().contains(&FormatError { found }.to_string()), "{error}");
 }
 
 /// Crons in the midst of their life.
@@ -108,27 +100,17 @@ fn sample_state() -> State {
     world.run_for(30 * MINUTE);
     world.duration = (SECOND, SECOND);
     world.failures = 1;
-    while !world
-        .phases(application, "tick")
-        .iter()
-        .any(|phase| matches!(phase, RunPhase::Backoff { .. }))
-    {
+    while !world.phases(application, "tick").iter().any(|phase| matches!(phase, RunPhase::Backoff { .. })) {
         world.run_for(SECOND / 2);
     }
     world.start_run(application, "hand").unwrap();
     world.state
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the one file that a person asks this test to write"
-)]
+#[expect(clippy::disallowed_methods, reason = "the one file that a person asks this test to write")]
 fn write_if_requested() {
     if std::env::var("GOLDEN_WRITE").is_ok() {
-        let path = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/tests/it/golden/state-1-crons.msgpack"
-        );
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/golden/state-1-crons.msgpack");
         let bytes = rmp_serde::to_vec_named(&sample_state()).unwrap();
         std::fs::write(path, bytes).unwrap();
     }

@@ -2,13 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use common::assignment::{
-    AssignedInstance, BuildReport, BuildState, HeartReport, InstanceReport, RouterReport,
-};
-use common::id::{
-    ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, JobId, NodeId,
-    VersionNumber,
-};
+use common::assignment::{AssignedInstance, BuildReport, BuildState, HeartReport, InstanceReport, RouterReport};
+use common::id::{ApplicationId, Generation, HostPattern, InstanceId, InstanceTypeName, JobId, NodeId, VersionNumber};
 use common::instance::{Failure, FailureCode, InstanceGoal, InstanceState};
 use common::node::Role;
 use common::protocol::ProtocolVersion;
@@ -16,11 +11,10 @@ use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{
-    AbandonCronRuns, AbortJob, Act, AddDomain, AdoptProtocol, ApplyContext, Command, CommitPackage,
-    CreateWorkspace, DecideCrons, DeleteApplication, DeleteWorkspace, Deploy, DeregisterVersion,
-    DrainNode, InitializeCluster, Outcome, PromoteVersion, RegisterNode, Rejection, RemoveDomain,
-    RemoveNode, ReportCronRuns, Restart, ResumeCron, Rollback, Scale, StartCronRun, StartVersion,
-    StopVersion, SuspendCron, UndrainNode, WeighVersion,
+    AbandonCronRuns, AbortJob, Act, AddDomain, AdoptProtocol, ApplyContext, Command, CommitPackage, CreateWorkspace,
+    DecideCrons, DeleteApplication, DeleteWorkspace, Deploy, DeregisterVersion, DrainNode, InitializeCluster, Outcome,
+    PromoteVersion, RegisterNode, Rejection, RemoveDomain, RemoveNode, ReportCronRuns, Restart, ResumeCron, Rollback,
+    Scale, StartCronRun, StartVersion, StopVersion, SuspendCron, UndrainNode, WeighVersion,
 };
 use pacemaker_core::crons::CronPlanner;
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
@@ -67,18 +61,10 @@ impl Machine {
                 join_tokens: Vec::new(),
                 founder: None,
             }),
-            Command::RegisterNode(RegisterNode {
-                description: node(1, &[Role::Heart, Role::Router]),
-            }),
-            Command::RegisterNode(RegisterNode {
-                description: node(2, &[Role::Heart, Role::Router]),
-            }),
-            Command::CommitPackage(CommitPackage {
-                package: package("source"),
-            }),
-            Command::CommitPackage(CommitPackage {
-                package: package("built"),
-            }),
+            Command::RegisterNode(RegisterNode { description: node(1, &[Role::Heart, Role::Router]) }),
+            Command::RegisterNode(RegisterNode { description: node(2, &[Role::Heart, Role::Router]) }),
+            Command::CommitPackage(CommitPackage { package: package("source") }),
+            Command::CommitPackage(CommitPackage { package: package("built") }),
         ];
         for command in setup {
             machine.apply(&command).unwrap();
@@ -88,10 +74,7 @@ impl Machine {
 
     /// The context of the next entry.
     pub(crate) fn context(&self) -> ApplyContext {
-        ApplyContext {
-            now: self.now,
-            index: Generation(self.log.len() as u64 + 1),
-        }
+        ApplyContext { now: self.now, index: Generation(self.log.len() as u64 + 1) }
     }
 
     pub(crate) fn apply(&mut self, command: &Command) -> Result<Outcome, Rejection> {
@@ -105,63 +88,41 @@ impl Machine {
     }
 
     /// What an operation proposes; none when it only changes what is heard.
-    #[expect(
-        clippy::too_many_lines,
-        reason = "a table with one entry per operation"
-    )]
+    #[expect(clippy::too_many_lines, reason = "a table with one entry per operation")]
     pub(crate) fn command(&mut self, op: &Op) -> Option<Command> {
         match op {
-            Op::Register {
-                node: number,
-                is_heart,
-                is_router,
-            } => Some(registration(*number, *is_heart, *is_router)),
-            Op::Drain(number) => Some(Command::DrainNode(DrainNode {
-                node: self.node(*number),
-            })),
-            Op::Undrain(number) => Some(Command::UndrainNode(UndrainNode {
-                node: self.node(*number),
-            })),
+            Op::Register { node: number, is_heart, is_router } => Some(registration(*number, *is_heart, *is_router)),
+            Op::Drain(number) => Some(Command::DrainNode(DrainNode { node: self.node(*number) })),
+            Op::Undrain(number) => Some(Command::UndrainNode(UndrainNode { node: self.node(*number) })),
             Op::Remove(number) => self.removal(*number),
             Op::CreateWorkspace { number } => Some(Command::CreateWorkspace(CreateWorkspace {
                 name: format!("Workspace {number}"),
                 stub: format!("w{}", number % 3).parse().unwrap(),
                 tags: BTreeMap::new(),
             })),
-            Op::Deploy {
-                application,
-                quantity,
-                shape,
-                promote,
-            } => Some(deployment(*application, *quantity, *shape, *promote)),
+            Op::Deploy { application, quantity, shape, promote } => {
+                Some(deployment(*application, *quantity, *shape, *promote))
+            }
             Op::Start(target) => Some(Command::StartVersion(StartVersion(self.target(*target)?))),
             Op::Stop(target) => Some(Command::StopVersion(StopVersion(self.target(*target)?))),
-            Op::Promote(target) => Some(Command::PromoteVersion(PromoteVersion(
-                self.target(*target)?,
-            ))),
-            Op::Deregister(target) => Some(Command::DeregisterVersion(DeregisterVersion(
-                self.target(*target)?,
-            ))),
-            Op::Weigh(target) => Some(Command::WeighVersion(WeighVersion {
-                target: self.target(*target)?,
-                percent: 5,
-            })),
-            Op::Rollback(application) => Some(Command::Rollback(Rollback {
-                application: self.application(*application)?,
-            })),
-            Op::Restart(application) => Some(Command::Restart(Restart {
-                application: self.application(*application)?,
-            })),
-            Op::Scale {
-                application,
-                quantity,
-            } => Some(Command::Scale(Scale {
+            Op::Promote(target) => Some(Command::PromoteVersion(PromoteVersion(self.target(*target)?))),
+            Op::Deregister(target) => Some(Command::DeregisterVersion(DeregisterVersion(self.target(*target)?))),
+            Op::Weigh(target) => {
+                Some(Command::WeighVersion(WeighVersion { target: self.target(*target)?, percent: 5 }))
+            }
+            Op::Rollback(application) => {
+                Some(Command::Rollback(Rollback { application: self.application(*application)? }))
+            }
+            Op::Restart(application) => {
+                Some(Command::Restart(Restart { application: self.application(*application)? }))
+            }
+            Op::Scale { application, quantity } => Some(Command::Scale(Scale {
                 application: self.application(*application)?,
                 quantities: BTreeMap::from([(InstanceTypeName::parse("web").unwrap(), *quantity)]),
             })),
-            Op::Delete(application) => Some(Command::DeleteApplication(DeleteApplication {
-                application: self.application(*application)?,
-            })),
+            Op::Delete(application) => {
+                Some(Command::DeleteApplication(DeleteApplication { application: self.application(*application)? }))
+            }
             Op::DeleteWorkspace(number) => Some(Command::DeleteWorkspace(DeleteWorkspace {
                 workspace: format!("w{}", number % 3).parse().unwrap(),
             })),
@@ -169,16 +130,10 @@ impl Machine {
             Op::Once { key, application } => {
                 Some(deployment(*application, 1, PLAIN, true).with_key(format!("key {key}")))
             }
-            Op::Adopt => Some(Command::AdoptProtocol(AdoptProtocol {
-                protocol: ProtocolVersion::CURRENT,
-            })),
+            Op::Adopt => Some(Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT })),
             Op::Act => Some(self.act()),
             Op::ActLate(age) => self.act_late(*age),
-            Op::Domain {
-                application,
-                number,
-                is_added,
-            } => self.domain(*application, *number, *is_added),
+            Op::Domain { application, number, is_added } => self.domain(*application, *number, *is_added),
             _ => {
                 self.observe(op);
                 self.cron_command(op)
@@ -188,12 +143,8 @@ impl Machine {
 
     /// One node stays, because most operations need one.
     fn removal(&self, number: u8) -> Option<Command> {
-        (self.state.nodes().len() > 1).then(|| {
-            Command::RemoveNode(RemoveNode {
-                node: self.node(number),
-                loses_data: number.is_multiple_of(2),
-            })
-        })
+        (self.state.nodes().len() > 1)
+            .then(|| Command::RemoveNode(RemoveNode { node: self.node(number), loses_data: number.is_multiple_of(2) }))
     }
 
     /// The names are those that manifests may have.
@@ -201,12 +152,7 @@ impl Machine {
         let application = self.application(application)?;
         let name = HostPattern::parse(&format!("host{number}.example.com")).unwrap();
         Some(match is_added {
-            true => Command::AddDomain(AddDomain {
-                application,
-                name,
-                instance_type: None,
-                redirect_to: None,
-            }),
+            true => Command::AddDomain(AddDomain { application, name, instance_type: None, redirect_to: None }),
             false => Command::RemoveDomain(RemoveDomain { application, name }),
         })
     }
@@ -221,30 +167,20 @@ impl Machine {
         let actions = self.plan();
         let computed_at = self.state.applied();
         self.plans.push((computed_at, actions.clone()));
-        Command::Act(Act {
-            computed_at,
-            actions,
-        })
+        Command::Act(Act { computed_at, actions })
     }
 
     fn act_late(&self, age: u8) -> Option<Command> {
         let index = usize::from(age) % self.plans.len().max(1);
         let (computed_at, actions) = self.plans.get(index)?.clone();
-        Some(Command::Act(Act {
-            computed_at,
-            actions,
-        }))
+        Some(Command::Act(Act { computed_at, actions }))
     }
 
     /// What changes only what the leader has heard, and the time.
     fn observe(&mut self, op: &Op) {
         match op {
             Op::HeartFollows { node, progress } => self.follow_goals(*node, *progress),
-            Op::HeartBabbles {
-                node,
-                instances,
-                assignment,
-            } => self.random_report(*node, instances, *assignment),
+            Op::HeartBabbles { node, instances, assignment } => self.random_report(*node, instances, *assignment),
             Op::RouterFollows { node, in_flight } => {
                 let routes = self.state.routes_generation();
                 self.report_router(*node, routes, *in_flight);
@@ -255,10 +191,7 @@ impl Machine {
             }
             Op::Wait(milliseconds) => self.now = self.now.after(Span(*milliseconds)),
             Op::Elect => {
-                self.reports = NodeReports {
-                    elected: self.now,
-                    ..NodeReports::default()
-                };
+                self.reports = NodeReports { elected: self.now, ..NodeReports::default() };
             }
             Op::Register { .. }
             | Op::Drain(_)
@@ -305,21 +238,16 @@ impl Machine {
                 self.decided.get(index)?.clone()
             }
             Op::ReportCrons(number) => self.report_crons(*number),
-            Op::RunCron(number) => Command::StartCronRun(StartCronRun {
-                application: self.application(*number)?,
-                cron: cron(),
-            }),
-            Op::SuspendCron(number) => Command::SuspendCron(SuspendCron {
-                application: self.application(*number)?,
-                cron: cron(),
-            }),
-            Op::ResumeCron(number) => Command::ResumeCron(ResumeCron {
-                application: self.application(*number)?,
-                cron: cron(),
-            }),
-            Op::AbandonCrons(number) => Command::AbandonCronRuns(AbandonCronRuns {
-                runner: pacemaker(*number),
-            }),
+            Op::RunCron(number) => {
+                Command::StartCronRun(StartCronRun { application: self.application(*number)?, cron: cron() })
+            }
+            Op::SuspendCron(number) => {
+                Command::SuspendCron(SuspendCron { application: self.application(*number)?, cron: cron() })
+            }
+            Op::ResumeCron(number) => {
+                Command::ResumeCron(ResumeCron { application: self.application(*number)?, cron: cron() })
+            }
+            Op::AbandonCrons(number) => Command::AbandonCronRuns(AbandonCronRuns { runner: pacemaker(*number) }),
             _ => return None,
         })
     }
@@ -337,12 +265,7 @@ impl Machine {
     }
 
     fn report_crons(&self, number: u8) -> Command {
-        let results = [
-            CronResult::Succeeded,
-            CronResult::Failed,
-            CronResult::TimedOut,
-            CronResult::Lost,
-        ];
+        let results = [CronResult::Succeeded, CronResult::Failed, CronResult::TimedOut, CronResult::Lost];
         let runner = pacemaker(number);
         let reports = self
             .state
@@ -383,11 +306,7 @@ impl Machine {
     fn follow_goals(&mut self, number: u8, progress: u8) {
         let node = self.node(number);
         let assignment = self.state.assignment(node, 1).unwrap();
-        let instances = assignment
-            .instances
-            .iter()
-            .map(|assigned| self.advance(assigned, progress))
-            .collect();
+        let instances = assignment.instances.iter().map(|assigned| self.advance(assigned, progress)).collect();
         let builds = assignment
             .builds
             .iter()
@@ -403,23 +322,14 @@ impl Machine {
 
     fn advance(&self, assigned: &AssignedInstance, progress: u8) -> InstanceReport {
         let seen = &self.state.instances()[&assigned.id].seen;
-        let is_unlucky =
-            progress.is_multiple_of(16) && assigned.id.0 % 2 == u64::from(progress / 16) % 2;
+        let is_unlucky = progress.is_multiple_of(16) && assigned.id.0 % 2 == u64::from(progress / 16) % 2;
         let state = match (assigned.goal, seen.state) {
             (InstanceGoal::Running, _) if is_unlucky => InstanceState::Failed,
-            (InstanceGoal::Running, InstanceState::Allocated) if progress % 4 == 1 => {
-                InstanceState::Registered
-            }
-            (InstanceGoal::Running, InstanceState::Registered) if progress % 4 == 2 => {
-                InstanceState::Starting
-            }
+            (InstanceGoal::Running, InstanceState::Allocated) if progress % 4 == 1 => InstanceState::Registered,
+            (InstanceGoal::Running, InstanceState::Registered) if progress % 4 == 2 => InstanceState::Starting,
             (InstanceGoal::Running, _) => InstanceState::Running,
-            (InstanceGoal::Registered, InstanceState::Running) if progress % 4 == 1 => {
-                InstanceState::Stopping
-            }
-            (InstanceGoal::Registered, InstanceState::Running | InstanceState::Stopping) => {
-                InstanceState::Stopped
-            }
+            (InstanceGoal::Registered, InstanceState::Running) if progress % 4 == 1 => InstanceState::Stopping,
+            (InstanceGoal::Registered, InstanceState::Running | InstanceState::Stopping) => InstanceState::Stopped,
             (InstanceGoal::Registered, _) => InstanceState::Registered,
         };
         let port = 20_000 + u16::try_from(assigned.id.0 % 1_000).unwrap();
@@ -435,12 +345,7 @@ impl Machine {
         }
     }
 
-    fn random_report(
-        &mut self,
-        number: u8,
-        states: &[(u8, InstanceState, Option<u16>)],
-        assignment: u8,
-    ) {
+    fn random_report(&mut self, number: u8, states: &[(u8, InstanceState, Option<u16>)], assignment: u8) {
         let node = self.node(number);
         let known: Vec<InstanceId> = self.state.instances().keys().copied().collect();
         let instances = states
@@ -479,10 +384,7 @@ impl Machine {
             builds,
             ..HeartReport::default()
         };
-        let node_report = NodeReport {
-            at: self.now,
-            report,
-        };
+        let node_report = NodeReport { at: self.now, report };
         self.reports.hearts.insert(node, node_report);
     }
 
@@ -492,9 +394,8 @@ impl Machine {
             .and_then(|instance| known.get(usize::from(instance) % known.len().max(1)))
             .map(|instance| (*instance, 1));
         // It gets to every other instance.
-        let is_reached = |(position, instance): (usize, &InstanceId)| {
-            (*instance, (position + usize::from(number)) % 2 == 0)
-        };
+        let is_reached =
+            |(position, instance): (usize, &InstanceId)| (*instance, (position + usize::from(number)) % 2 == 0);
         let reached = known.iter().enumerate().map(is_reached);
         let report = RouterReport {
             routes,
@@ -503,22 +404,14 @@ impl Machine {
             protocol: ProtocolVersion::CURRENT,
             ..RouterReport::default()
         };
-        let node_report = NodeReport {
-            at: self.now,
-            report,
-        };
+        let node_report = NodeReport { at: self.now, report };
         let node = self.node(number);
         self.reports.record_router(node, node_report);
     }
 }
 
-const PLAIN: Shape = Shape {
-    has_prepare: false,
-    has_exclusive: false,
-    has_standalone: false,
-    hostname: None,
-    cron: None,
-};
+const PLAIN: Shape =
+    Shape { has_prepare: false, has_exclusive: false, has_standalone: false, hostname: None, cron: None };
 
 fn registration(number: u64, is_heart: bool, is_router: bool) -> Command {
     let roles: Vec<Role> = [(Role::Heart, is_heart), (Role::Router, is_router)]
@@ -555,9 +448,7 @@ fn build_state(job: JobId, progress: u8) -> BuildState {
     match (job.0 + u64::from(progress)) % 5 {
         0 => BuildState::Failed { failure: failure() },
         1 => BuildState::Running,
-        _ => BuildState::Succeeded {
-            package: package("built"),
-        },
+        _ => BuildState::Succeeded { package: package("built") },
     }
 }
 

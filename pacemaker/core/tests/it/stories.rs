@@ -74,11 +74,7 @@ pub(crate) fn job_of(outcome: &Outcome) -> common::id::JobId {
 }
 
 pub(crate) fn versions_in(route: &Route) -> Vec<u64> {
-    let mut versions: Vec<u64> = route
-        .backends
-        .iter()
-        .map(|backend| backend.version.0)
-        .collect();
+    let mut versions: Vec<u64> = route.backends.iter().map(|backend| backend.version.0).collect();
     versions.dedup();
     versions
 }
@@ -86,10 +82,7 @@ pub(crate) fn versions_in(route: &Route) -> Vec<u64> {
 pub(crate) fn state_of(world: &World, target: VersionTarget) -> VersionState {
     world
         .state
-        .application_view(
-            target.application,
-            common::public_url::RouterPorts::plain(80),
-        )
+        .application_view(target.application, common::public_url::RouterPorts::plain(80))
         .unwrap()
         .versions
         .into_iter()

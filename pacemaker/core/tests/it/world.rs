@@ -14,17 +14,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use common::application::VersionSpec;
 use common::assignment::Report;
 use common::digest::Digest;
-use common::id::{
-    ApplicationId, Generation, InstanceId, JobId, NodeId, ServiceName, VersionNumber, WorkspaceStub,
-};
+use common::id::{ApplicationId, Generation, InstanceId, JobId, NodeId, ServiceName, VersionNumber, WorkspaceStub};
 use common::job::{Job, JobState};
 use common::node::Role;
 use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{
-    Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome,
-    RecordPages, RegisterNode, Rejection,
+    Act, AdoptProtocol, ApplyContext, Command, CommitPackage, Deploy, InitializeCluster, Outcome, RecordPages,
+    RegisterNode, Rejection,
 };
 use pacemaker_core::node_reports::{NodeReport, NodeReports};
 use pacemaker_core::{Planner, State, plan};
@@ -108,10 +106,7 @@ impl World {
             state: State::default(),
             random: Random::new(seed),
             now: Timestamp(1_000_000),
-            reports: NodeReports {
-                elected: Timestamp(1_000_000),
-                ..NodeReports::default()
-            },
+            reports: NodeReports { elected: Timestamp(1_000_000), ..NodeReports::default() },
             planner: Planner::default(),
             crons: Crons::new(seed),
             hearts: BTreeMap::new(),
@@ -152,15 +147,12 @@ impl World {
     /// The last pacemaker has been upgraded.
     pub(crate) fn adopt_protocol(&mut self) {
         let protocol = ProtocolVersion::CURRENT;
-        self.apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
-            .unwrap();
+        self.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     }
 
     pub(crate) fn add_node(&mut self, number: u64, roles: &[Role]) -> NodeId {
         let description = node(number, roles);
-        let Ok(Outcome::Node(id)) =
-            self.apply(&Command::RegisterNode(RegisterNode { description }))
-        else {
+        let Ok(Outcome::Node(id)) = self.apply(&Command::RegisterNode(RegisterNode { description })) else {
             panic!("a node can register");
         };
         if roles.contains(&Role::Heart) {
@@ -174,10 +166,7 @@ impl World {
 
     /// The time and the index of the next command.
     pub(crate) const fn next_context(&self) -> ApplyContext {
-        ApplyContext {
-            now: self.now,
-            index: Generation(self.index + 1),
-        }
+        ApplyContext { now: self.now, index: Generation(self.index + 1) }
     }
 
     /// Applies a command as the log would, and checks that the state is sound.
@@ -200,10 +189,7 @@ impl World {
 
     pub(crate) fn upload(&mut self, content: &str) -> common::assignment::PackageReference {
         let package = package(content);
-        self.apply(&Command::CommitPackage(CommitPackage {
-            package: package.clone(),
-        }))
-        .unwrap();
+        self.apply(&Command::CommitPackage(CommitPackage { package: package.clone() })).unwrap();
         package
     }
 
@@ -230,22 +216,11 @@ impl World {
             secrets: BTreeMap::new(),
             backs_up: false,
         }))?;
-        let Outcome::Job {
-            job,
-            application,
-            version,
-        } = outcome
-        else {
+        let Outcome::Job { job, application, version } = outcome else {
             panic!("a deployment makes a job, not {outcome:?}");
         };
         self.behaviours.insert((application, version), behaviour);
-        Ok((
-            job,
-            VersionTarget {
-                application,
-                version,
-            },
-        ))
+        Ok((job, VersionTarget { application, version }))
     }
 
     /// One step of everything.
@@ -265,14 +240,9 @@ impl World {
             .into_iter()
             .chain(std::mem::take(&mut self.late_plans))
             .partition(|proposal| proposal.due <= now);
-        (self.late_plans, self.proposals) =
-            later.into_iter().partition(|proposal| proposal.is_late);
+        (self.late_plans, self.proposals) = later.into_iter().partition(|proposal| proposal.is_late);
         for proposal in due {
-            self.apply(&Command::Act(Act {
-                computed_at: proposal.computed_at,
-                actions: proposal.actions,
-            }))
-            .unwrap();
+            self.apply(&Command::Act(Act { computed_at: proposal.computed_at, actions: proposal.actions })).unwrap();
         }
         for _ in 0..100 {
             if !self.proposals.is_empty() {
@@ -297,31 +267,14 @@ impl World {
             }
             if self.commit_delay > 0 {
                 let due = self.now.after(Span(self.random.below(self.commit_delay)));
-                self.proposals.push(Proposal {
-                    due,
-                    computed_at,
-                    actions,
-                    is_late: false,
-                });
+                self.proposals.push(Proposal { due, computed_at, actions, is_late: false });
                 return;
             }
-            let outcome = self
-                .apply(&Command::Act(Act {
-                    computed_at,
-                    actions: actions.clone(),
-                }))
-                .unwrap();
+            let outcome = self.apply(&Command::Act(Act { computed_at, actions: actions.clone() })).unwrap();
             let rejected = Vec::new();
-            assert_eq!(
-                outcome,
-                Outcome::Acted { rejected },
-                "a plan applies at once: {actions:#?}"
-            );
+            assert_eq!(outcome, Outcome::Acted { rejected }, "a plan applies at once: {actions:#?}");
         }
-        panic!(
-            "the plan never ends: {:#?}",
-            plan(&self.state, &self.reports, self.now)
-        );
+        panic!("the plan never ends: {:#?}", plan(&self.state, &self.reports, self.now));
     }
 
     /// Records that the front page of every new release works.
@@ -340,10 +293,7 @@ impl World {
     /// A new leader knows nothing of what was heard.
     pub(crate) fn elect(&mut self) {
         self.planner = Planner::default();
-        self.reports = NodeReports {
-            elected: self.now,
-            ..NodeReports::default()
-        };
+        self.reports = NodeReports { elected: self.now, ..NodeReports::default() };
     }
 
     /// Every pacemaker is lost for good, and a copy of the state that one of them had before goes on.
@@ -373,17 +323,14 @@ impl World {
             let due = self.now.after(Span(self.random.below(1_000)));
             self.pending_reports.push((due, report.clone()));
         }
-        let due = self
-            .now
-            .after(Span(self.random.below(self.report_delay + 1)));
+        let due = self.now.after(Span(self.random.below(self.report_delay + 1)));
         self.pending_reports.push((due, report));
     }
 
     fn deliver_reports(&mut self) {
         let now = self.now;
-        let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.pending_reports)
-            .into_iter()
-            .partition(|(due, _)| *due <= now);
+        let (due, later): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.pending_reports).into_iter().partition(|(due, _)| *due <= now);
         self.pending_reports = later;
         for (_, report) in due {
             self.receive(report);
@@ -439,9 +386,7 @@ impl World {
 
     /// Runs until a job has ended, and gives it.
     pub(crate) fn finish(&mut self, job: JobId) -> Job {
-        self.eventually("the job ends", 60_000, |world| {
-            world.job(job).state.is_final()
-        });
+        self.eventually("the job ends", 60_000, |world| world.job(job).state.is_final());
         self.job(job).clone()
     }
 

@@ -127,9 +127,7 @@ impl Appender {
     }
 
     fn tail(&self) -> io::Result<MutexGuard<'_, Tail>> {
-        self.tail
-            .lock()
-            .map_err(|_| io::Error::other("something panicked while it held the log's tail"))
+        self.tail.lock().map_err(|_| io::Error::other("something panicked while it held the log's tail"))
     }
 
     fn commit(&mut self, batch: &[Write]) -> io::Result<WriteResult> {
@@ -138,11 +136,7 @@ impl Appender {
             Write::Vote { .. } | Write::Truncate { .. } | Write::Purge { .. } => None,
         });
         let is_due = self.since_commit + 1 >= COMMITTED_EVERY;
-        let committed = if is_due {
-            self.tail()?.commit_within(last)
-        } else {
-            None
-        };
+        let committed = if is_due { self.tail()?.commit_within(last) } else { None };
         let record = committed.map(|committed| types::encode(&StoredLogId::from(committed)));
         let record = record.transpose()?;
         let written = self.journal.write(batch, record.as_deref())?;

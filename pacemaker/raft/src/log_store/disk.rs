@@ -21,11 +21,7 @@ pub(super) struct Disk {
 impl Disk {
     /// A disk with these entries.
     pub(super) fn new(segments: Arc<dyn Segments>, locations: EntryLocations) -> Self {
-        Self {
-            segments,
-            locations: Mutex::new(locations),
-            reserved_bytes: Arc::default(),
-        }
+        Self { segments, locations: Mutex::new(locations), reserved_bytes: Arc::default() }
     }
 
     /// Reads entries that are no longer in memory.
@@ -53,8 +49,7 @@ impl Disk {
     pub(super) fn entry(&self, location: EntryLocation) -> io::Result<(Entry, usize)> {
         let length = usize::try_from(location.length).map_err(damaged)?;
         let mut bytes = vec![0; length];
-        self.segments
-            .read_at(location.segment, location.offset, &mut bytes)?;
+        self.segments.read_at(location.segment, location.offset, &mut bytes)?;
         Ok((types::decode_entry(&bytes)?, length))
     }
 
@@ -74,8 +69,6 @@ impl Disk {
     }
 
     pub(super) fn locations(&self) -> MutexGuard<'_, EntryLocations> {
-        self.locations
-            .lock()
-            .expect("nothing panics while holding this lock")
+        self.locations.lock().expect("nothing panics while holding this lock")
     }
 }

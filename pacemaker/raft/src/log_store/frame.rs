@@ -52,11 +52,7 @@ pub(super) fn length_of(payload: usize) -> usize {
 /// The first position from `at` on where a frame may begin, so that its header is within one sector.
 pub(super) fn start_from(at: u64) -> u64 {
     let sector = SECTOR as u64;
-    if sector - at % sector < HEADER_BYTES as u64 {
-        at.next_multiple_of(sector)
-    } else {
-        at
-    }
+    if sector - at % sector < HEADER_BYTES as u64 { at.next_multiple_of(sector) } else { at }
 }
 
 fn start_at(at: usize) -> usize {
@@ -103,8 +99,7 @@ struct Header {
 
 fn read_header(salt: u64, bytes: &[u8], at: usize) -> Option<Header> {
     let header = bytes.get(at..at.checked_add(HEADER_BYTES)?)?;
-    let number =
-        |range: Range<usize>| u32::from_le_bytes(header[range].try_into().expect("four bytes"));
+    let number = |range: Range<usize>| u32::from_le_bytes(header[range].try_into().expect("four bytes"));
     if number(16..20) != header_checksum(salt, &header[..CHECKED_BYTES]) || number(20..24) != 0 {
         return None;
     }
@@ -121,10 +116,7 @@ fn read_header(salt: u64, bytes: &[u8], at: usize) -> Option<Header> {
 fn read_at(salt: u64, bytes: &[u8], at: usize) -> Option<Frame> {
     let header = read_header(salt, bytes, at)?;
     let payload = bytes.get(header.payload.clone())?;
-    (crc32c::crc32c(payload) == header.check).then_some(Frame {
-        number: header.number,
-        payload: header.payload,
-    })
+    (crc32c::crc32c(payload) == header.check).then_some(Frame { number: header.number, payload: header.payload })
 }
 
 /// What was found in a segment.
@@ -160,14 +152,8 @@ pub(super) fn scan(salt: u64, bytes: &[u8], mut next: Option<u64>) -> SegmentSca
     let rest = bytes.get(end + seal..).unwrap_or_default();
     let is_clean = is_zero(rest);
     let is_damaged = !is_clean
-        && (seal == 0 && is_corrupt(salt, bytes, end, next)
-            || has_later_frame(salt, bytes, end + seal, next));
-    SegmentScan {
-        frames,
-        end,
-        is_clean,
-        is_damaged,
-    }
+        && (seal == 0 && is_corrupt(salt, bytes, end, next) || has_later_frame(salt, bytes, end + seal, next));
+    SegmentScan { frames, end, is_clean, is_damaged }
 }
 
 /// True if the data at `at` is neither a frame nor what is left of a torn one.
@@ -207,9 +193,7 @@ fn has_later_frame(salt: u64, bytes: &[u8], from: usize, next: Option<u64>) -> b
         None => 0..u64::MAX,
     };
     let mut starts = (from..bytes.len()).step_by(ALIGNMENT);
-    starts.any(|start| {
-        read_at(salt, bytes, start).is_some_and(|frame| numbers.contains(&frame.number))
-    })
+    starts.any(|start| read_at(salt, bytes, start).is_some_and(|frame| numbers.contains(&frame.number)))
 }
 
 #[cfg(test)]
@@ -245,11 +229,7 @@ mod tests {
 
         let scanned = scan(SALT, &bytes, Some(5));
 
-        let payloads: Vec<&[u8]> = scanned
-            .frames
-            .iter()
-            .map(|frame| &bytes[frame.payload.clone()])
-            .collect();
+        let payloads: Vec<&[u8]> = scanned.frames.iter().map(|frame| &bytes[frame.payload.clone()]).collect();
         assert_eq!(payloads, [b"one".as_slice(), b"twelve bytes"]);
         assert_eq!(scanned.end, length_of(3) + length_of(12));
         assert!(scanned.is_clean && !scanned.is_damaged);

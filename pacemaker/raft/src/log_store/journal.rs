@@ -62,11 +62,7 @@ type EntryRange = (u64, Range<usize>);
 impl Journal {
     /// Writes a batch. After [`WriteResult::Done`], all of it is on disk. After [`WriteResult::NoRoom`], nothing has happened.
     /// After an error, nothing more may be written.
-    pub(super) fn write(
-        &mut self,
-        batch: &[Write],
-        committed: Option<&[u8]>,
-    ) -> io::Result<WriteResult> {
+    pub(super) fn write(&mut self, batch: &[Write], committed: Option<&[u8]>) -> io::Result<WriteResult> {
         let mut frame = std::mem::take(&mut self.frame);
         // Leaves room at the front for the summary that begins a segment.
         let headroom = record::summary_length(&self.summary);
@@ -124,10 +120,7 @@ impl Journal {
         self.segment += 1;
         self.length = length;
         self.offset = 0;
-        self.disk
-            .locations()
-            .segments
-            .push_back((self.segment, None));
+        self.disk.locations().segments.push_back((self.segment, None));
         Ok(())
     }
 
@@ -139,13 +132,7 @@ impl Journal {
     }
 
     /// Records what is on disk now.
-    fn record_written(
-        &mut self,
-        batch: &[Write],
-        committed: Option<&[u8]>,
-        ranges: &[EntryRange],
-        start: usize,
-    ) {
+    fn record_written(&mut self, batch: &[Write], committed: Option<&[u8]>, ranges: &[EntryRange], start: usize) {
         if let Some(committed) = committed {
             self.summary.committed = committed.to_vec();
         }
@@ -158,13 +145,9 @@ impl Journal {
                         let location = EntryLocation {
                             segment: self.segment,
                             offset: self.offset + (range.start - start) as u64,
-                            length: u32::try_from(range.len())
-                                .expect("`put_entry` has checked the length"),
+                            length: u32::try_from(range.len()).expect("`put_entry` has checked the length"),
                         };
-                        assert!(
-                            locations.put(*index, location),
-                            "openraft leaves no hole in its log"
-                        );
+                        assert!(locations.put(*index, location), "openraft leaves no hole in its log");
                     }
                 }
                 Write::Vote { record, .. } => self.summary.vote.clone_from(record),

@@ -79,9 +79,7 @@ impl EntryLocations {
                 Write::Append { records, .. } => {
                     for (index, _) in records {
                         if *index > next {
-                            let reason = format!(
-                                "entry {index} cannot be written, because the log lacks entry {next}"
-                            );
+                            let reason = format!("entry {index} cannot be written, because the log lacks entry {next}");
                             return Err(io::Error::other(reason));
                         }
                         next = index + 1;

@@ -116,10 +116,7 @@ pub(super) fn put_committed(out: &mut Vec<u8>, id: &[u8]) {
 
 /// Reads the records of a complete payload. If one cannot be read, another version of `pm` wrote it, or another
 /// program.
-pub(super) fn read(
-    payload: &[u8],
-    mut visit: impl FnMut(Record<'_>) -> io::Result<()>,
-) -> io::Result<()> {
+pub(super) fn read(payload: &[u8], mut visit: impl FnMut(Record<'_>) -> io::Result<()>) -> io::Result<()> {
     let mut rest = UnreadBytes(payload);
     while !rest.0.is_empty() {
         let record = match rest.number(|rest| rest.try_get_u8())? {
@@ -135,17 +132,11 @@ pub(super) fn read(
                 let index = rest.number(|rest| rest.try_get_u64_le())?;
                 let length = rest.bytes()?.len();
                 let end = payload.len() - rest.0.len();
-                Record::Entry {
-                    index,
-                    range: end - length..end,
-                }
+                Record::Entry { index, range: end - length..end }
             }
             VOTE => Record::Vote(rest.bytes()?),
             TRUNCATE => Record::Truncate(rest.number(|rest| rest.try_get_u64_le())?),
-            PURGE => Record::Purge {
-                to: rest.number(|rest| rest.try_get_u64_le())?,
-                id: rest.bytes()?,
-            },
+            PURGE => Record::Purge { to: rest.number(|rest| rest.try_get_u64_le())?, id: rest.bytes()? },
             COMMITTED => Record::Committed(rest.bytes()?),
             other => return Err(damaged(UnknownRecord(other))),
         };
@@ -158,18 +149,13 @@ pub(super) fn read(
 struct UnreadBytes<'a>(&'a [u8]);
 
 impl<'a> UnreadBytes<'a> {
-    fn number<T>(
-        &mut self,
-        take: impl FnOnce(&mut &'a [u8]) -> Result<T, bytes::TryGetError>,
-    ) -> io::Result<T> {
+    fn number<T>(&mut self, take: impl FnOnce(&mut &'a [u8]) -> Result<T, bytes::TryGetError>) -> io::Result<T> {
         take(&mut self.0).map_err(damaged)
     }
 
     fn bytes(&mut self) -> io::Result<&'a [u8]> {
         let length = self.number(|rest| rest.try_get_u32_le())?;
-        let split = self
-            .0
-            .split_at_checked(usize::try_from(length).map_err(damaged)?);
+        let split = self.0.split_at_checked(usize::try_from(length).map_err(damaged)?);
         let (bytes, rest) = split.ok_or_else(|| damaged("a record is cut off"))?;
         self.0 = rest;
         Ok(bytes)
@@ -182,11 +168,7 @@ mod tests {
 
     #[test]
     fn records_round_trip() {
-        let summary = Summary {
-            vote: b"vote".to_vec(),
-            purged: Vec::new(),
-            committed: b"committed".to_vec(),
-        };
+        let summary = Summary { vote: b"vote".to_vec(), purged: Vec::new(), committed: b"committed".to_vec() };
         let mut payload = Vec::new();
         put_summary(&mut payload, 4_096, &summary);
         assert_eq!(payload.len(), summary_length(&summary));
@@ -198,14 +180,8 @@ mod tests {
 
         let mut count = 0;
         let expected = [
-            Record::Summary {
-                length: 4_096,
-                summary,
-            },
-            Record::Entry {
-                index: 7,
-                range: range.clone(),
-            },
+            Record::Summary { length: 4_096, summary },
+            Record::Entry { index: 7, range: range.clone() },
             Record::Vote(b"vote"),
             Record::Truncate(7),
             Record::Purge { to: 3, id: b"id" },

@@ -83,15 +83,11 @@ pub(super) fn open_segments(
         // A disk that fails says nothing about the log, so nobody may be told to remove the log.
         match source.kind() {
             _ if is_from_newer_version(&source) => OpenError::Newer { path, source },
-            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-                OpenError::Damaged { path, source }
-            }
+            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => OpenError::Damaged { path, source },
             _ => OpenError::Io { path, source },
         }
     };
-    Replay::run(segments.as_ref(), salt)
-        .and_then(|replay| replay.open(segments, salt, lengths))
-        .map_err(failed)
+    Replay::run(segments.as_ref(), salt).and_then(|replay| replay.open(segments, salt, lengths)).map_err(failed)
 }
 
 /// True if a record has the right checksum, but this version cannot decode it.
@@ -138,16 +134,9 @@ impl Replay {
             // The next segment is created only after everything in this one was flushed, so nothing in it can be torn.
             if *number != last && !scanned.is_clean {
                 let end = scanned.end;
-                return Err(damaged(format!(
-                    "segment {number} is damaged at byte {end}"
-                )));
+                return Err(damaged(format!("segment {number} is damaged at byte {end}")));
             }
-            replay.last = LastSegment {
-                number: *number,
-                bytes,
-                end: scanned.end,
-                is_clean: scanned.is_clean,
-            };
+            replay.last = LastSegment { number: *number, bytes, end: scanned.end, is_clean: scanned.is_clean };
         }
         if replay.next.is_none() && (numbers[0] != 1 || replay.last.bytes.len() < HEADER_BYTES) {
             return Err(damaged("its beginning is missing"));
@@ -160,9 +149,7 @@ impl Replay {
         let scanned = frame::scan(salt, bytes, self.next);
         if scanned.is_damaged {
             let end = scanned.end;
-            return Err(damaged(format!(
-                "segment {number} is damaged at byte {end}"
-            )));
+            return Err(damaged(format!("segment {number} is damaged at byte {end}")));
         }
         self.locations.segments.push_back((number, None));
         for (position, frame) in scanned.frames.iter().enumerate() {
@@ -177,14 +164,12 @@ impl Replay {
             record::read(&bytes[frame.payload.clone()], |record| {
                 let is_summary = matches!(record, Record::Summary { .. });
                 if is_summary != std::mem::take(&mut is_first) {
-                    return Err(damaged(format!(
-                        "segment {number} does not have its summary at the beginning"
-                    )));
+                    return Err(damaged(format!("segment {number} does not have its summary at the beginning")));
                 }
                 match record {
-                    Record::Summary { length, .. } if length != bytes.len() as u64 => Err(damaged(
-                        format!("segment {number} does not have its original length"),
-                    )),
+                    Record::Summary { length, .. } if length != bytes.len() as u64 => {
+                        Err(damaged(format!("segment {number} does not have its original length")))
+                    }
                     Record::Entry { index, range: at } => {
                         let is_next = self.locations.put(index, location(at)?);
                         let gap_error = || damaged(format!("entries before {index} are missing"));
@@ -224,12 +209,7 @@ impl Replay {
     }
 
     /// Reads the entries, and prepares to continue where the frames end.
-    fn open(
-        mut self,
-        segments: Arc<dyn Segments>,
-        salt: u64,
-        lengths: Lengths,
-    ) -> io::Result<OpenedLog> {
+    fn open(mut self, segments: Arc<dyn Segments>, salt: u64, lengths: Lengths) -> io::Result<OpenedLog> {
         let first = self.purged.map_or(0, |purged| purged + 1);
         if let Some(purged) = self.purged {
             // Segments that should have been removed may still be there.
@@ -255,19 +235,12 @@ impl Replay {
             let (entry, bytes) = disk.entry(location)?;
             if entry.log_id.index() != index {
                 let found = entry.log_id.index();
-                return Err(damaged(format!(
-                    "entry {found} is in the place of entry {index}"
-                )));
+                return Err(damaged(format!("entry {found} is in the place of entry {index}")));
             }
             tail.load(entry, bytes);
         }
         let disk = Arc::new(disk);
-        let LastSegment {
-            number,
-            mut bytes,
-            end,
-            is_clean,
-        } = self.last;
+        let LastSegment { number, mut bytes, end, is_clean } = self.last;
         let journal = Journal {
             disk: Arc::clone(&disk),
             salt,
@@ -291,11 +264,7 @@ impl Replay {
         journal.seal()?;
         disk.segments().flush(number)?;
         disk.set_remaining(journal.length.saturating_sub(journal.offset));
-        Ok(OpenedLog {
-            journal,
-            disk,
-            tail,
-        })
+        Ok(OpenedLog { journal, disk, tail })
     }
 }
 

@@ -99,10 +99,7 @@ impl Directory {
     /// Opens the directory at `path`, or creates one with a first segment of `length` bytes. Also returns the salt of
     /// the log. Blocks.
     pub(super) fn open(path: &Path, length: u64) -> Result<(Self, u64), OpenError> {
-        let fail = |source| OpenError::Io {
-            path: path.to_owned(),
-            source,
-        };
+        let fail = |source| OpenError::Io { path: path.to_owned(), source };
         // Without the lock, two processes that start at once could both create the log.
         let lock = File::create(path.with_extension("lock")).map_err(fail)?;
         take_lock(path, &lock)?;
@@ -110,10 +107,7 @@ impl Directory {
             create(path, length).map_err(fail)?;
         }
         let spare = prepare(path).map_err(fail)?;
-        let broken = |source| OpenError::Damaged {
-            path: path.to_owned(),
-            source,
-        };
+        let broken = |source| OpenError::Damaged { path: path.to_owned(), source };
         let text = match fs::read_to_string(path.join(FORMAT)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(broken(damaged("the file with its format is missing")));
@@ -125,17 +119,9 @@ impl Directory {
             return Err(broken(damaged("the file with its format is damaged")));
         };
         if version != FORMAT_VERSION {
-            return Err(OpenError::Format {
-                path: path.to_owned(),
-                found: version.to_owned(),
-            });
+            return Err(OpenError::Format { path: path.to_owned(), found: version.to_owned() });
         }
-        let directory = Self {
-            path: path.to_owned(),
-            open: Mutex::default(),
-            spare: Mutex::new(spare),
-            _lock: lock,
-        };
+        let directory = Self { path: path.to_owned(), open: Mutex::default(), spare: Mutex::new(spare), _lock: lock };
         Ok((directory, salt))
     }
 
@@ -144,19 +130,14 @@ impl Directory {
         if let Some(file) = open.get(&number) {
             return Ok(Arc::clone(file));
         }
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .open(self.segment(number))?;
+        let file = File::options().read(true).write(true).open(self.segment(number))?;
         let file = Arc::new(file);
         open.insert(number, Arc::clone(&file));
         Ok(file)
     }
 
     fn files(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<File>>> {
-        self.open
-            .lock()
-            .expect("nothing panics while holding this lock")
+        self.open.lock().expect("nothing panics while holding this lock")
     }
 
     fn segment(&self, number: u64) -> PathBuf {
@@ -165,10 +146,7 @@ impl Directory {
 
     /// Waits for the spare segment if it is being created. Returns true if there is one of this length.
     fn take_spare(&self, length: u64) -> bool {
-        let mut spare = self
-            .spare
-            .lock()
-            .expect("nothing panics while holding this lock");
+        let mut spare = self.spare.lock().expect("nothing panics while holding this lock");
         let Some(spare) = spare.take() else {
             return false;
         };
@@ -221,28 +199,17 @@ impl Segments for Directory {
     }
 
     fn prepare(&self, length: u64) {
-        let mut spare = self
-            .spare
-            .lock()
-            .expect("nothing panics while holding this lock");
+        let mut spare = self.spare.lock().expect("nothing panics while holding this lock");
         let path = self.path.join(SPARE);
         let is_full = || free_bytes(&self.path).is_some_and(|free| free <= length);
-        if spare
-            .as_ref()
-            .is_some_and(|spare| spare.is_available(&path))
-            || is_full()
-        {
+        if spare.as_ref().is_some_and(|spare| spare.is_available(&path)) || is_full() {
             return;
         }
-        let creation = std::thread::Builder::new()
-            .name("raft-log-spare".to_owned())
-            .spawn(move || create_spare(&path, length));
+        let creation =
+            std::thread::Builder::new().name("raft-log-spare".to_owned()).spawn(move || create_spare(&path, length));
         match creation {
             Ok(creation) => {
-                *spare = Some(SpareSegment {
-                    length,
-                    creation: Some(creation),
-                });
+                *spare = Some(SpareSegment { length, creation: Some(creation) });
             }
             Err(error) => {
                 tracing::warn!(%error, "could not start creating the next segment of the log: it will be created later");
@@ -292,10 +259,7 @@ fn prepare(path: &Path) -> io::Result<Option<SpareSegment>> {
     }
     sync_directory(path)?;
     path.parent().map_or(Ok(()), sync_directory)?;
-    Ok(is_full_size.then_some(SpareSegment {
-        length,
-        creation: None,
-    }))
+    Ok(is_full_size.then_some(SpareSegment { length, creation: None }))
 }
 
 /// Creates a spare segment. Under its name, it is either complete or missing.
@@ -311,22 +275,14 @@ fn take_lock(path: &Path, lock: &File) -> Result<(), OpenError> {
         match lock.try_lock() {
             Ok(()) => return Ok(()),
             Err(TryLockError::WouldBlock) if started.elapsed() < BUSY_TIMEOUT => {
-                #[expect(
-                    clippy::disallowed_methods,
-                    reason = "a lock gives no event to wait for"
-                )]
+                #[expect(clippy::disallowed_methods, reason = "a lock gives no event to wait for")]
                 std::thread::sleep(BUSY_INTERVAL);
             }
             Err(TryLockError::WouldBlock) => {
-                return Err(OpenError::Busy {
-                    path: path.to_owned(),
-                });
+                return Err(OpenError::Busy { path: path.to_owned() });
             }
             Err(TryLockError::Error(source)) => {
-                return Err(OpenError::Io {
-                    path: path.to_owned(),
-                    source,
-                });
+                return Err(OpenError::Io { path: path.to_owned(), source });
             }
         }
     }
@@ -366,8 +322,7 @@ fn write_zeros(path: &Path, length: u64) -> io::Result<()> {
     let mut file = File::create(path)?;
     let mut remaining = length;
     while remaining > 0 {
-        let chunk =
-            usize::try_from(remaining).map_or(ZEROS_BYTES, |remaining| remaining.min(ZEROS_BYTES));
+        let chunk = usize::try_from(remaining).map_or(ZEROS_BYTES, |remaining| remaining.min(ZEROS_BYTES));
         file.write_all(&zeros[..chunk])?;
         remaining -= chunk as u64;
     }

@@ -62,11 +62,7 @@ impl Tail {
 
     /// Records what is committed, for the next write to the disk.
     pub(super) fn commit(&mut self, entry: LogId) {
-        self.committed = Commit {
-            entry: Some(entry),
-            write: self.write,
-            is_new: true,
-        };
+        self.committed = Commit { entry: Some(entry), write: self.write, is_new: true };
     }
 
     /// Records what the disk says is committed.
@@ -117,12 +113,7 @@ impl Tail {
                 self.first = index;
             }
             let has_record = types::attach(&mut entry, &bytes);
-            self.insert(RecentEntry {
-                bytes: bytes.len(),
-                write,
-                has_record,
-                entry,
-            });
+            self.insert(RecentEntry { bytes: bytes.len(), write, has_record, entry });
             records.push((index, bytes));
         }
         (write, records)
@@ -161,12 +152,7 @@ impl Tail {
 
     /// Puts back the last entry, which was read from disk.
     pub(super) fn restore(&mut self, entry: Entry, bytes: usize) {
-        self.insert(RecentEntry {
-            entry,
-            bytes,
-            write: 0,
-            has_record: false,
-        });
+        self.insert(RecentEntry { entry, bytes, write: 0, has_record: false });
     }
 
     /// Removes `to` and all before it.
@@ -216,10 +202,7 @@ impl Tail {
 
     /// The last entry, or the last that was removed from the front.
     pub(super) fn last(&self) -> Option<LogId> {
-        self.entries
-            .last_key_value()
-            .map(|(_, recent)| recent.entry.log_id)
-            .or(self.purged)
+        self.entries.last_key_value().map(|(_, recent)| recent.entry.log_id).or(self.purged)
     }
 
     /// The index of the first entry in memory.
@@ -245,10 +228,7 @@ impl Tail {
             return (None, Vec::new());
         }
         let in_memory = self.entries.range(start..end);
-        (
-            evicted,
-            in_memory.map(|(_, recent)| recent.entry.clone()).collect(),
-        )
+        (evicted, in_memory.map(|(_, recent)| recent.entry.clone()).collect())
     }
 }
 
@@ -269,9 +249,7 @@ mod tests {
     }
 
     fn entry(index: u64, bytes: usize) -> (Bytes, Entry) {
-        let command = Command::DrainNode(DrainNode {
-            node: common::id::NodeId(index),
-        });
+        let command = Command::DrainNode(DrainNode { node: common::id::NodeId(index) });
         let proposal = Proposal::new(Timestamp(1), Arc::new(command));
         let entry = Entry::new(log_id(index), EntryPayload::Normal(proposal));
         (vec![7; bytes].into(), entry)
@@ -307,11 +285,7 @@ mod tests {
         };
         let recent = |tail: &Tail| {
             let lengths = lengths(tail);
-            (1..)
-                .zip(lengths)
-                .filter(|(_, length)| *length == quarter)
-                .map(|(index, _)| index)
-                .collect::<Vec<u64>>()
+            (1..).zip(lengths).filter(|(_, length)| *length == quarter).map(|(index, _)| index).collect::<Vec<u64>>()
         };
         assert_eq!(recent(&tail), [7, 8, 9, 10]);
 

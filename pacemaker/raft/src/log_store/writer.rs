@@ -39,11 +39,7 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(super) fn new(appender: Appender, waiting: mpsc::Receiver<Write>) -> Self {
-        Self {
-            appender,
-            waiting,
-            batch: Vec::new(),
-        }
+        Self { appender, waiting, batch: Vec::new() }
     }
 
     /// Writes until the last log store is gone.
@@ -68,14 +64,8 @@ impl Writer {
 
     fn write(&mut self, first: Write) {
         self.take(first);
-        while !self
-            .appender
-            .write(&mut self.batch, self.waiting.is_closed())
-        {
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "a disk that has room again gives no event to wait for"
-            )]
+        while !self.appender.write(&mut self.batch, self.waiting.is_closed()) {
+            #[expect(clippy::disallowed_methods, reason = "a disk that has room again gives no event to wait for")]
             thread::sleep(DISK_FULL_RETRY);
         }
     }
@@ -91,10 +81,7 @@ impl Writer {
         while let Some(first) = self.waiting.recv().await {
             self.take(first);
             flushing().await;
-            while !self
-                .appender
-                .write(&mut self.batch, self.waiting.is_closed())
-            {
+            while !self.appender.write(&mut self.batch, self.waiting.is_closed()) {
                 advance(DISK_FULL_RETRY).await;
             }
             if self.waiting.is_empty() && is_idle() {

@@ -14,13 +14,8 @@ impl ResponseSender {
     /// Sends an answer, or drops it if the peer is gone.
     pub async fn send(&self, number: u64, answer: &PeerResponse) {
         let mut bytes = BytesMut::new();
-        let encoded = frame::put(number, answer, &mut bytes).or_else(|error| {
-            frame::put(
-                number,
-                &PeerResponse::Unknown(error.to_string()),
-                &mut bytes,
-            )
-        });
+        let encoded = frame::put(number, answer, &mut bytes)
+            .or_else(|error| frame::put(number, &PeerResponse::Unknown(error.to_string()), &mut bytes));
         match encoded {
             Ok(()) if self.0.send(bytes.freeze()).await.is_err() => {
                 tracing::trace!(number, "dropped an answer: the peer is gone");

@@ -79,20 +79,16 @@ common::debug_fields!(Credentials, member);
 impl Credentials {
     /// The cluster that this pacemaker belongs to, if it knows.
     pub fn cluster(&self) -> Option<String> {
-        self.cluster.clone().or_else(|| {
-            self.replica
-                .read(|state| state.cluster().map(|(id, _)| id.to_owned()))
-        })
+        self.cluster.clone().or_else(|| self.replica.read(|state| state.cluster().map(|(id, _)| id.to_owned())))
     }
 
     /// Adds the headers that identify this pacemaker.
     pub fn add_headers(&self, headers: &mut HeaderMap) {
         headers.insert(headers::MEMBER, HeaderValue::from(self.member));
         headers.insert(headers::RELEASE, HeaderValue::from(self.protocol.0));
-        for (name, value) in [
-            (headers::CLUSTER, self.cluster()),
-            (headers::INCARNATION, Some(self.incarnation.clone())),
-        ] {
+        for (name, value) in
+            [(headers::CLUSTER, self.cluster()), (headers::INCARNATION, Some(self.incarnation.clone()))]
+        {
             if let Some(value) = value.and_then(|value| HeaderValue::try_from(value).ok()) {
                 headers.insert(name, value);
             }
@@ -212,9 +208,8 @@ async fn upgrade(
     address: &str,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) -> Result<(Stream, Hello), ConnectError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(ConnectError::Handshake)?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(ConnectError::Handshake)?;
     let driver = host::spawn(connection.with_upgrades());
     let request = request(credentials, target, address)?;
     let response = match sender.send_request(request).await {
@@ -229,42 +224,25 @@ async fn upgrade(
         driver.abort();
         let code = response.headers().get(headers::REFUSAL);
         let code = code.and_then(|code| code.to_str().ok()).unwrap_or("");
-        return Err(ConnectError::Refused {
-            status,
-            code: code.to_owned(),
-        });
+        return Err(ConnectError::Refused { status, code: code.to_owned() });
     }
     let hello = Hello::read(response.headers())
         .ok_or_else(|| ConnectError::WrongPeer("the peer did not identify itself".to_owned()))?;
     if hello.member != target {
-        return Err(ConnectError::WrongPeer(format!(
-            "member {} answered instead of member {target}",
-            hello.member
-        )));
+        return Err(ConnectError::WrongPeer(format!("member {} answered instead of member {target}", hello.member)));
     }
     if hello.is_foreign(credentials.cluster().as_deref()) {
-        return Err(ConnectError::WrongPeer(
-            "the peer belongs to another cluster".to_owned(),
-        ));
+        return Err(ConnectError::WrongPeer("the peer belongs to another cluster".to_owned()));
     }
     let active = credentials.replica.read(State::protocol);
     if hello.protocol < active {
-        return Err(ConnectError::OldRelease {
-            found: hello.protocol,
-            active,
-        });
+        return Err(ConnectError::OldRelease { found: hello.protocol, active });
     }
-    let upgraded = hyper::upgrade::on(response)
-        .await
-        .map_err(ConnectError::Handshake)?;
+    let upgraded = hyper::upgrade::on(response).await.map_err(ConnectError::Handshake)?;
     Ok((TokioIo::new(upgraded), hello))
 }
 
-fn request(
-    credentials: &Credentials,
-    target: u64,
-    address: &str,
-) -> Result<Request<Empty>, ConnectError> {
+fn request(credentials: &Credentials, target: u64, address: &str) -> Result<Request<Empty>, ConnectError> {
     let mut request = Request::new(Empty);
     *request.method_mut() = Method::GET;
     *request.uri_mut() = http::Uri::from_static(common::api::cluster::PEER.path);
@@ -278,8 +256,7 @@ fn request(
     };
     let shown = bearer.as_deref().map(|bearer| (AUTHORIZATION, bearer));
     for (name, value) in [(HOST, address)].into_iter().chain(shown) {
-        let mut value = HeaderValue::from_str(value)
-            .map_err(|error| ConnectError::Io(io::Error::other(error)))?;
+        let mut value = HeaderValue::from_str(value).map_err(|error| ConnectError::Io(io::Error::other(error)))?;
         value.set_sensitive(name == AUTHORIZATION);
         headers.insert(name, value);
     }

@@ -56,21 +56,14 @@ pub(super) fn put<T: Serialize>(number: u64, body: &T, buffer: &mut BytesMut) ->
 }
 
 /// Reads the next frame: its number and the bytes of its body, or `None` at the end.
-pub async fn next(
-    reader: &mut (impl AsyncRead + Unpin),
-    buffer: &mut BytesMut,
-) -> io::Result<Option<(u64, Bytes)>> {
+pub async fn next(reader: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> io::Result<Option<(u64, Bytes)>> {
     loop {
         if let Some(frame) = take(buffer)? {
             return Ok(Some(frame));
         }
         buffer.reserve(READ_BYTES);
         if reader.read_buf(buffer).await? == 0 {
-            return if buffer.is_empty() {
-                Ok(None)
-            } else {
-                Err(io::ErrorKind::UnexpectedEof.into())
-            };
+            return if buffer.is_empty() { Ok(None) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
         }
     }
 }
@@ -82,16 +75,12 @@ fn take(buffer: &mut BytesMut) -> io::Result<Option<(u64, Bytes)>> {
     };
     let length = usize::try_from(u32::from_be_bytes(*length)).map_err(io::Error::other)?;
     if !(HEADER_BYTES - 4..=FRAME_MAX_BYTES).contains(&length) {
-        return Err(invalid_data(format!(
-            "{length} bytes is not a valid length for a frame"
-        )));
+        return Err(invalid_data(format!("{length} bytes is not a valid length for a frame")));
     }
     if let Some(version) = buffer.get(4)
         && *version != VERSION
     {
-        return Err(invalid_data(format!(
-            "a frame has version {version} instead of {VERSION}"
-        )));
+        return Err(invalid_data(format!("a frame has version {version} instead of {VERSION}")));
     }
     if buffer.len() < 4 + length {
         buffer.reserve(4 + length - buffer.len());
@@ -138,11 +127,7 @@ mod tests {
         assert!(next(&mut truncated, &mut buffer).await.is_ok());
         assert!(next(&mut truncated, &mut buffer).await.is_err());
 
-        for garbage in [
-            &[0xff; 32][..],
-            &[0, 0, 0, 9, 2, 0][..],
-            &[0, 0, 0, 1, 1][..],
-        ] {
+        for garbage in [&[0xff; 32][..], &[0, 0, 0, 9, 2, 0][..], &[0, 0, 0, 1, 1][..]] {
             let mut reader = garbage;
             let found = next(&mut reader, &mut BytesMut::new()).await;
             assert!(found.is_err(), "{garbage:?}");

@@ -60,20 +60,14 @@ impl PeerAddress {
     /// A peer at this address, with any log.
     #[cfg(test)]
     pub fn new(address: &str) -> Self {
-        Self {
-            address: address.to_owned(),
-            incarnation: String::new(),
-        }
+        Self { address: address.to_owned(), incarnation: String::new() }
     }
 }
 
 impl Member {
     /// Where links find it.
     pub fn peer_address(&self) -> PeerAddress {
-        PeerAddress {
-            address: self.address.clone(),
-            incarnation: self.incarnation.clone(),
-        }
+        PeerAddress { address: self.address.clone(), incarnation: self.incarnation.clone() }
     }
 }
 

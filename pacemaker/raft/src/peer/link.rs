@@ -153,18 +153,12 @@ impl Link {
             warned_of_clocks: false,
         };
         host::spawn(dialer.run());
-        Self {
-            shared,
-            alive: Arc::new(stop.drop_guard()),
-        }
+        Self { shared, alive: Arc::new(stop.drop_guard()) }
     }
 
     /// A reference to this link that does not keep it alive.
     pub(super) fn downgrade(&self) -> WeakLink {
-        WeakLink {
-            shared: Arc::clone(&self.shared),
-            alive: Arc::downgrade(&self.alive),
-        }
+        WeakLink { shared: Arc::clone(&self.shared), alive: Arc::downgrade(&self.alive) }
     }
 
     /// Follows the peer to another address.
@@ -201,17 +195,11 @@ impl Link {
     }
 
     /// Sends a request and waits for the answer.
-    pub async fn call(
-        &self,
-        request: &Request,
-        timeout: Duration,
-    ) -> Result<PeerResponse, CallError> {
+    pub async fn call(&self, request: &Request, timeout: Duration) -> Result<PeerResponse, CallError> {
         let deadline = Instant::now() + timeout;
         self.wait_connected(deadline).await?;
         let answer = self.start_call(request)?;
-        tokio::time::timeout_at(deadline, answer)
-            .await
-            .unwrap_or(Err(CallError::TimedOut(self.shared.target)))
+        tokio::time::timeout_at(deadline, answer).await.unwrap_or(Err(CallError::TimedOut(self.shared.target)))
     }
 
     /// Waits while the link is connecting. Fails immediately if it is down.
@@ -240,8 +228,7 @@ impl Link {
         };
         let number = self.shared.numbers.fetch_add(1, Ordering::Relaxed);
         let mut bytes = BytesMut::new();
-        frame::put(number, request, &mut bytes)
-            .map_err(|error| self.not_sent(&error.to_string().into()))?;
+        frame::put(number, request, &mut bytes).map_err(|error| self.not_sent(&error.to_string().into()))?;
         let (sender, answer) = oneshot::channel();
         {
             let mut pending = connection.pending();
@@ -258,19 +245,11 @@ impl Link {
             connection.pending().pending.remove(&number);
             return Err(self.not_sent(&"the connection has just ended".into()));
         }
-        Ok(RequestGuard {
-            target: self.shared.target,
-            number,
-            connection,
-            answer,
-        })
+        Ok(RequestGuard { target: self.shared.target, number, connection, answer })
     }
 
     fn not_sent(&self, reason: &Arc<str>) -> CallError {
-        CallError::NotSent {
-            target: self.shared.target,
-            reason: Arc::clone(reason),
-        }
+        CallError::NotSent { target: self.shared.target, reason: Arc::clone(reason) }
     }
 }
 

@@ -38,15 +38,8 @@ impl Peers {
     /// Starts without links. The receiver yields what they will notice.
     pub fn new(credentials: Credentials) -> (Self, mpsc::UnboundedReceiver<Event>) {
         let (events, receiver) = mpsc::unbounded_channel();
-        let shared = Shared {
-            credentials,
-            events,
-            links: Mutex::default(),
-            refusals: Refusals::default(),
-        };
-        let peers = Self {
-            shared: Arc::new(shared),
-        };
+        let shared = Shared { credentials, events, links: Mutex::default(), refusals: Refusals::default() };
+        let peers = Self { shared: Arc::new(shared) };
         (peers, receiver)
     }
 
@@ -97,13 +90,8 @@ impl Peers {
             link.set_address(address.clone());
             return link;
         }
-        let link = Link::start(
-            self.shared.credentials.clone(),
-            member,
-            address.clone(),
-            lane,
-            self.shared.events.clone(),
-        );
+        let link =
+            Link::start(self.shared.credentials.clone(), member, address.clone(), lane, self.shared.events.clone());
         links.all.insert((member, lane), link.downgrade());
         link
     }

@@ -59,8 +59,7 @@ mod tests {
         let refusals = Refusals::default();
         let start = Instant::now();
 
-        let logged =
-            (0..10_000).filter(|member| refusals.should_log(*member, "not_a_member", start));
+        let logged = (0..10_000).filter(|member| refusals.should_log(*member, "not_a_member", start));
 
         assert_eq!(logged.count(), ENTRIES_MAX);
         assert!(refusals.should_log(10_001, "not_a_member", start + LOG_INTERVAL));

@@ -90,9 +90,7 @@ impl Client {
                 }
                 Some(Written::Elsewhere(Some(leader))) if tries % 4 != 0 => target = leader,
                 Some(Written::Refused(reason)) => {
-                    self.network
-                        .checker
-                        .violation(format_args!("{key}: {reason}"));
+                    self.network.checker.violation(format_args!("{key}: {reason}"));
                     return;
                 }
                 Some(Written::Elsewhere(_) | Written::Unknown) | None => {
@@ -100,9 +98,7 @@ impl Client {
                 }
             }
             if self.is_done.load(Ordering::Relaxed) && tries > 400 {
-                self.network
-                    .checker
-                    .violation(format_args!("{key} never got an answer"));
+                self.network.checker.violation(format_args!("{key} never got an answer"));
                 return;
             }
             advance(self.network.random.milliseconds(1..40)).await;
@@ -112,15 +108,9 @@ impl Client {
     async fn try_write(&self, target: u64, key: &str) -> Option<Written> {
         let machine = self.network.machine(target)?;
         let command = workspace(key);
-        let answer = self
-            .network
-            .call((CLIENTS, target), TIMEOUT, move |running| {
-                write(machine, running, command)
-            })
-            .await;
-        self.network
-            .checker
-            .record(format_args!("client>{target} {key} {answer:?}"));
+        let answer =
+            self.network.call((CLIENTS, target), TIMEOUT, move |running| write(machine, running, command)).await;
+        self.network.checker.record(format_args!("client>{target} {key} {answer:?}"));
         answer.ok()
     }
 
@@ -128,15 +118,8 @@ impl Client {
         let started = self.now();
         let target = self.random_machine();
         let network = Arc::clone(&self.network);
-        let answer = self
-            .network
-            .call((CLIENTS, target), TIMEOUT, move |running| {
-                read(target, network, running)
-            })
-            .await;
-        self.network
-            .checker
-            .record(format_args!("client>{target} read {answer:?}"));
+        let answer = self.network.call((CLIENTS, target), TIMEOUT, move |running| read(target, network, running)).await;
+        self.network.checker.record(format_args!("client>{target} read {answer:?}"));
         if let Ok(ReadResult::At(index, count)) = answer {
             self.record(started, OpOutcome::Read { index, count });
         }
@@ -145,11 +128,7 @@ impl Client {
     fn record(&self, started: u64, outcome: OpOutcome) {
         let ended = self.now();
         let mut history = self.history.lock().expect("one thread");
-        history.record(Operation {
-            started,
-            ended,
-            outcome,
-        });
+        history.record(Operation { started, ended, outcome });
     }
 
     fn random_machine(&self) -> u64 {
@@ -182,23 +161,16 @@ pub(crate) async fn write(machine: Arc<Machine>, running: Running, command: Comm
             Some(Err(rejection)) => Written::Refused(rejection.message),
             None => Written::Refused("the answer to a command has no outcome".to_owned()),
         },
-        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
-            Written::Elsewhere(forward.leader_id)
-        }
+        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Written::Elsewhere(forward.leader_id),
         // The leader changed after the command was in the log.
-        Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_)) => {
-            Written::Unknown
-        }
+        Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_)) => Written::Unknown,
         Err(RaftError::APIError(error)) => Written::Refused(error.to_string()),
     }
 }
 
 /// How a machine handles a read: the leader says up to which entry, and the machine reads its own state.
 async fn read(id: u64, network: Arc<Network>, running: Running) -> ReadResult {
-    let local = running
-        .raft
-        .get_read_linearizer(ReadPolicy::ReadIndex)
-        .await;
+    let local = running.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
     let linearizer = match local {
         Ok(linearizer) => linearizer,
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
@@ -207,10 +179,7 @@ async fn read(id: u64, network: Arc<Network>, running: Running) -> ReadResult {
             };
             let request = network
                 .call((id, leader), TIMEOUT, |running| async move {
-                    running
-                        .raft
-                        .get_read_linearizer(ReadPolicy::ReadIndex)
-                        .await
+                    running.raft.get_read_linearizer(ReadPolicy::ReadIndex).await
                 })
                 .await;
             let Ok(Ok(linearizer)) = request else {

@@ -73,10 +73,7 @@ pub(crate) enum Stop {
 impl Disk {
     /// An empty disk.
     pub(crate) fn new(random: Arc<Random>) -> Self {
-        Self {
-            inner: Arc::default(),
-            random,
-        }
+        Self { inner: Arc::default(), random }
     }
 
     /// Opens the disk for a new process. Earlier processes can no longer use it.
@@ -84,10 +81,7 @@ impl Disk {
         let mut inner = self.inner();
         inner.generation += 1;
         inner.process = Some(process.clone());
-        Handle {
-            generation: inner.generation,
-            disk: self.clone(),
-        }
+        Handle { generation: inner.generation, disk: self.clone() }
     }
 
     /// Takes the disk away from its process.
@@ -126,9 +120,7 @@ impl Disk {
         let mut inner = self.inner();
         let used = inner.segments.iter().flat_map(|(number, segment)| {
             let bytes = segment.cached.iter().enumerate();
-            bytes
-                .filter(|(_, byte)| **byte != 0)
-                .map(|(at, _)| (*number, at))
+            bytes.filter(|(_, byte)| **byte != 0).map(|(at, _)| (*number, at))
         });
         let used: Vec<(u64, usize)> = used.collect();
         if used.is_empty() {
@@ -144,9 +136,7 @@ impl Disk {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner
-            .lock()
-            .expect("the simulation has a single thread")
+        self.inner.lock().expect("the simulation has a single thread")
     }
 }
 
@@ -209,11 +199,7 @@ pub(crate) struct Handle {
 impl Handle {
     fn inner(&self) -> io::Result<MutexGuard<'_, Inner>> {
         let inner = self.disk.inner();
-        if inner.generation == self.generation {
-            Ok(inner)
-        } else {
-            Err(io::Error::other("the process has ended"))
-        }
+        if inner.generation == self.generation { Ok(inner) } else { Err(io::Error::other("the process has ended")) }
     }
 }
 
@@ -245,11 +231,7 @@ impl Segments for Handle {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let zeros = vec![0; usize::try_from(length).map_err(io::Error::other)?];
-        let segment = Segment {
-            cached: zeros.clone(),
-            flushed: zeros,
-            dirty: BTreeSet::new(),
-        };
+        let segment = Segment { cached: zeros.clone(), flushed: zeros, dirty: BTreeSet::new() };
         inner.segments.insert(number, segment);
         Ok(())
     }
@@ -261,11 +243,7 @@ impl Segments for Handle {
         let range = range(offset, data.len())?;
         let sectors = range.start / SECTOR..=range.end.saturating_sub(1) / SECTOR;
         let segment = inner.segment(number)?;
-        segment
-            .cached
-            .get_mut(range)
-            .ok_or(io::ErrorKind::UnexpectedEof)?
-            .copy_from_slice(data);
+        segment.cached.get_mut(range).ok_or(io::ErrorKind::UnexpectedEof)?.copy_from_slice(data);
         segment.dirty.extend(sectors);
         Ok(())
     }

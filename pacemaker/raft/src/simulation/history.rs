@@ -53,9 +53,8 @@ impl History {
 
     /// How many of the answered writes began at this time of the run or later.
     pub(crate) fn writes_since(&self, time: u64) -> usize {
-        let is_write = |operation: &&Operation| {
-            operation.started >= time && matches!(operation.outcome, OpOutcome::Write { .. })
-        };
+        let is_write =
+            |operation: &&Operation| operation.started >= time && matches!(operation.outcome, OpOutcome::Write { .. });
         self.operations.iter().filter(is_write).count()
     }
 
@@ -74,31 +73,21 @@ impl History {
             let point = match &operation.outcome {
                 OpOutcome::Write { key, outcome } => {
                     if let Some(other) = outcomes.insert(format!("{outcome:?}"), key) {
-                        checker
-                            .violation(format_args!("{key} and {other} both created {outcome:?}"));
+                        checker.violation(format_args!("{key} and {other} both created {outcome:?}"));
                     }
                     let Some(effect) = checker.effect(key) else {
                         checker.violation(format_args!("{key} was answered, but never applied"));
                         continue;
                     };
-                    HistoryPoint {
-                        operation,
-                        index: effect,
-                        is_write: true,
-                    }
+                    HistoryPoint { operation, index: effect, is_write: true }
                 }
                 OpOutcome::Read { index, count } => {
                     let expected = checker.effects_up_to(*index);
                     if *count != expected {
-                        checker.violation(format_args!(
-                            "a read at {index} saw {count} workspaces instead of {expected}"
-                        ));
+                        checker
+                            .violation(format_args!("a read at {index} saw {count} workspaces instead of {expected}"));
                     }
-                    HistoryPoint {
-                        operation,
-                        index: *index,
-                        is_write: false,
-                    }
+                    HistoryPoint { operation, index: *index, is_write: false }
                 }
             };
             ended.push((operation.ended, point.index));
@@ -112,11 +101,7 @@ impl History {
             while let Some((_, index)) = ended.next_if(|(at, _)| *at < time) {
                 newest = newest.max(index);
             }
-            let is_behind = if point.is_write {
-                point.index <= newest
-            } else {
-                point.index < newest
-            };
+            let is_behind = if point.is_write { point.index <= newest } else { point.index < newest };
             if is_behind && newest > 0 {
                 checker.violation(format_args!(
                     "{:?} is at {} in the log, but began after {newest} was known",

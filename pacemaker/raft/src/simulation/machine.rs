@@ -32,10 +32,7 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, CheckedMachine>;
 /// Entries between two snapshots: few, so that a short run makes many snapshots.
 const SNAPSHOT_EVERY: u64 = 60;
 /// The lengths of the log's segments: short, for the same reason.
-const LENGTHS: SegmentLengths = SegmentLengths {
-    first: 4_096,
-    others: 8_192,
-};
+const LENGTHS: SegmentLengths = SegmentLengths { first: 4_096, others: 8_192 };
 /// The wall clock at the beginning of a run.
 const EPOCH_MS: i64 = 1_700_000_000_000;
 
@@ -84,10 +81,7 @@ impl Machine {
             disk: Disk::new(Arc::clone(&network.random)),
             snapshots: SimulatedSnapshots::default(),
             had_log: AtomicBool::new(false),
-            wall_clock: Mutex::new(SimulatedClock {
-                ahead: network.random.within(0..2_000).cast_signed(),
-                fast: 0,
-            }),
+            wall_clock: Mutex::new(SimulatedClock { ahead: network.random.within(0..2_000).cast_signed(), fast: 0 }),
             flush: Arc::new(AtomicU64::new(1)),
             network: Arc::clone(network),
             running: Mutex::default(),
@@ -99,38 +93,25 @@ impl Machine {
     /// The process, while there is one.
     pub(crate) fn running(&self) -> Option<Running> {
         let slot = self.slot();
-        slot.as_ref()
-            .filter(|running| !running.process.is_dead())
-            .cloned()
+        slot.as_ref().filter(|running| !running.process.is_dead()).cloned()
     }
 
     /// The current time for a process on this machine: the wall clock, as far as it can be trusted.
     pub(crate) fn now(&self, running: &Running) -> Timestamp {
-        let wall_clock = *self
-            .wall_clock
-            .lock()
-            .expect("the simulation has a single thread");
+        let wall_clock = *self.wall_clock.lock().expect("the simulation has a single thread");
         let elapsed = self.checker().now().cast_signed();
         let wall_ms = EPOCH_MS + wall_clock.ahead + elapsed + elapsed * wall_clock.fast / 1_000;
         let wall_ms = Timestamp(u64::try_from(wall_ms).unwrap_or_default());
         let floor = running.replica.newest_time();
-        let mut clock = running
-            .clock
-            .lock()
-            .expect("the simulation has a single thread");
+        let mut clock = running.clock.lock().expect("the simulation has a single thread");
         clock.read(Instant::now().into_std(), wall_ms, floor)
     }
 
     /// Moves the wall clock by `by` milliseconds, and lets it gain `fast` milliseconds per second from now on.
     pub(crate) fn set_clock(&self, by: i64, fast: i64) {
-        self.checker().record(format_args!(
-            "{} moves its clock by {by} ms, which now gains {fast} ms per second",
-            self.id
-        ));
-        let mut wall_clock = self
-            .wall_clock
-            .lock()
-            .expect("the simulation has a single thread");
+        self.checker()
+            .record(format_args!("{} moves its clock by {by} ms, which now gains {fast} ms per second", self.id));
+        let mut wall_clock = self.wall_clock.lock().expect("the simulation has a single thread");
         // The time that it has gained so far stays. Only the rate changes.
         let elapsed = self.checker().now().cast_signed();
         wall_clock.ahead += by + elapsed * (wall_clock.fast - fast) / 1_000;
@@ -140,8 +121,7 @@ impl Machine {
     /// Sets how long a flush takes at most.
     pub(crate) fn slow_down(&self, flush: Duration) {
         let milliseconds = u64::try_from(flush.as_millis()).expect("a flush is short");
-        self.checker()
-            .record(format_args!("{} flushes in {milliseconds} ms", self.id));
+        self.checker().record(format_args!("{} flushes in {milliseconds} ms", self.id));
         self.flush.store(milliseconds, Ordering::Relaxed);
     }
 
@@ -153,9 +133,7 @@ impl Machine {
         let process = Process::default();
         let booted = {
             let (machine, process) = (Arc::clone(self), process.clone());
-            process
-                .clone()
-                .spawn(async move { machine.boot(&process).await })
+            process.clone().spawn(async move { machine.boot(&process).await })
         };
         match booted.await {
             Ok(Ok(running)) => {
@@ -164,16 +142,14 @@ impl Machine {
                 true
             }
             Ok(Err(reason)) => {
-                self.checker()
-                    .record(format_args!("{} does not start: {reason}", self.id));
+                self.checker().record(format_args!("{} does not start: {reason}", self.id));
                 process.kill();
                 false
             }
             // The power failed during the start, or the start panicked.
             Err(error) => {
                 if error.is_panic() {
-                    self.checker()
-                        .violation(format_args!("{} panicked while it started", self.id));
+                    self.checker().violation(format_args!("{} panicked while it started", self.id));
                 }
                 process.kill();
                 false
@@ -187,16 +163,14 @@ impl Machine {
         let disk = self.disk.open(process);
         if !self.had_log.swap(true, Ordering::Relaxed) {
             // In reality, the first segment is complete before the log has its name.
-            disk.allocate(1, LENGTHS.first)
-                .map_err(|error| error.to_string())?;
+            disk.allocate(1, LENGTHS.first).map_err(|error| error.to_string())?;
         }
         let (mut log, writer) = LogStore::simulated(disk, LENGTHS, &metrics).map_err(|error| {
             let source = error.source().map(ToString::to_string);
             format!("{error} ({})", source.unwrap_or_default())
         })?;
         let files = SnapshotFiles::simulated(self.snapshots.clone());
-        let machine =
-            StateMachine::open(files, Arc::clone(&replica)).map_err(|error| error.to_string())?;
+        let machine = StateMachine::open(files, Arc::clone(&replica)).map_err(|error| error.to_string())?;
         let applied = machine.applied();
         if log.purged().is_some_and(|purged| applied < Some(purged)) {
             return Err("the log begins after the newest valid snapshot".to_owned());
@@ -221,25 +195,11 @@ impl Machine {
             ..super::super::config()
         };
         let config = config.validate().map_err(|error| error.to_string())?;
-        let connections = Connections {
-            from: self.id,
-            network: Arc::clone(&self.network),
-        };
-        let watched = CheckedMachine {
-            machine: self.id,
-            inner: machine,
-            replica: Arc::clone(&replica),
-            checker,
-        };
-        let raft = Raft::new(self.id, Arc::new(config), connections, log, watched)
-            .await
-            .map_err(|error| error.to_string())?;
-        Ok(Running {
-            process: process.clone(),
-            raft,
-            replica,
-            clock: Arc::default(),
-        })
+        let connections = Connections { from: self.id, network: Arc::clone(&self.network) };
+        let watched = CheckedMachine { machine: self.id, inner: machine, replica: Arc::clone(&replica), checker };
+        let raft =
+            Raft::new(self.id, Arc::new(config), connections, log, watched).await.map_err(|error| error.to_string())?;
+        Ok(Running { process: process.clone(), raft, replica, clock: Arc::default() })
     }
 
     /// Ends the process if its Raft has failed for good, as the real role does.
@@ -268,8 +228,7 @@ impl Machine {
 
     /// Ends the process, or cuts the machine's power.
     pub(crate) fn stop(&self, mode: Stop) {
-        self.checker()
-            .record(format_args!("{} stops: {mode:?}", self.id));
+        self.checker().record(format_args!("{} stops: {mode:?}", self.id));
         if let Some(running) = self.slot().take() {
             running.process.kill();
         }
@@ -297,8 +256,6 @@ impl Machine {
     }
 
     fn slot(&self) -> MutexGuard<'_, Option<Running>> {
-        self.running
-            .lock()
-            .expect("the simulation has a single thread")
+        self.running.lock().expect("the simulation has a single thread")
     }
 }

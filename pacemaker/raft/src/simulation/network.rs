@@ -15,8 +15,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::time::timeout;
@@ -59,14 +58,7 @@ pub(crate) struct Conditions {
 
 impl Default for Conditions {
     fn default() -> Self {
-        Self {
-            cut: BTreeSet::new(),
-            loss: 0,
-            duplicated: 1,
-            slow: 1,
-            delay: 0..3,
-            slow_ms: 5..60,
-        }
+        Self { cut: BTreeSet::new(), loss: 0, duplicated: 1, slow: 1, delay: 0..3, slow_ms: 5..60 }
     }
 }
 
@@ -87,46 +79,30 @@ pub(crate) enum Lost {
 impl Network {
     /// A network without machines.
     pub(crate) fn new(random: Arc<Random>, checker: Arc<Checker>) -> Self {
-        Self {
-            random,
-            checker,
-            machines: Mutex::default(),
-            conditions: Mutex::default(),
-        }
+        Self { random, checker, machines: Mutex::default(), conditions: Mutex::default() }
     }
 
     /// Connects a machine.
     pub(crate) fn connect(&self, machine: Arc<Machine>) {
-        let mut machines = self
-            .machines
-            .lock()
-            .expect("the simulation has a single thread");
+        let mut machines = self.machines.lock().expect("the simulation has a single thread");
         machines.insert(machine.id, machine);
     }
 
     /// A machine by its number.
     pub(crate) fn machine(&self, id: u64) -> Option<Arc<Machine>> {
-        let machines = self
-            .machines
-            .lock()
-            .expect("the simulation has a single thread");
+        let machines = self.machines.lock().expect("the simulation has a single thread");
         machines.get(&id).map(Arc::clone)
     }
 
     /// All machines.
     pub(crate) fn machines(&self) -> Vec<Arc<Machine>> {
-        let machines = self
-            .machines
-            .lock()
-            .expect("the simulation has a single thread");
+        let machines = self.machines.lock().expect("the simulation has a single thread");
         machines.values().map(Arc::clone).collect()
     }
 
     /// The condition of the network, which the caller can change.
     pub(crate) fn conditions(&self) -> MutexGuard<'_, Conditions> {
-        self.conditions
-            .lock()
-            .expect("the simulation has a single thread")
+        self.conditions.lock().expect("the simulation has a single thread")
     }
 
     /// Cuts one direction.
@@ -182,9 +158,7 @@ impl Network {
             self.transmit(to, from).await;
             answer
         };
-        timeout(time_limit, exchange)
-            .await
-            .unwrap_or(Err(Lost::Silent))
+        timeout(time_limit, exchange).await.unwrap_or(Err(Lost::Silent))
     }
 
     /// Resolves when a message has arrived; never, if it is lost.
@@ -193,11 +167,8 @@ impl Network {
             let conditions = self.conditions();
             let is_between_machines = from != CLIENTS && to != CLIENTS;
             let is_lost = is_between_machines && self.random.chance(conditions.loss);
-            let delay = if self.random.chance(conditions.slow) {
-                conditions.slow_ms.clone()
-            } else {
-                conditions.delay.clone()
-            };
+            let delay =
+                if self.random.chance(conditions.slow) { conditions.slow_ms.clone() } else { conditions.delay.clone() };
             (self.random.milliseconds(delay), is_lost)
         };
         if !delay.is_zero() {
@@ -226,10 +197,7 @@ impl RaftNetworkFactory<TypeConfig> for Connections {
     type Network = Connection;
 
     async fn new_client(&mut self, target: u64, _node: &MemberNode) -> Connection {
-        Connection {
-            link: (self.from, target),
-            network: Arc::clone(&self.network),
-        }
+        Connection { link: (self.from, target), network: Arc::clone(&self.network) }
     }
 }
 
@@ -254,9 +222,7 @@ fn failed<E: std::error::Error>(error: E) -> RPCError<TypeConfig> {
 impl Connection {
     fn trace(&self, message: impl std::fmt::Display) {
         let (from, to) = self.link;
-        self.network
-            .checker
-            .record(format_args!("{from}>{to} {message}"));
+        self.network.checker.record(format_args!("{from}>{to} {message}"));
     }
 
     /// Sometimes sends the same request a second time, as if over a new connection.
@@ -269,9 +235,7 @@ impl Connection {
             spawn(async move {
                 advance(delay).await;
                 let duplicated = network.call(link, Duration::from_secs(1), work).await;
-                network
-                    .checker
-                    .record(format_args!("{}>{} again {duplicated:?}", link.0, link.1));
+                network.checker.record(format_args!("{}>{} again {duplicated:?}", link.0, link.1));
             });
         }
     }
@@ -294,9 +258,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let count = request.entries.len();
         let answer = self
             .network
-            .call(self.link, option.soft_ttl(), move |running| async move {
-                running.raft.append_entries(request).await
-            })
+            .call(
+                self.link,
+                option.soft_ttl(),
+                move |running| async move { running.raft.append_entries(request).await },
+            )
             .await;
         self.trace(format_args!("append {count} {answer:?}"));
         let answer = answer.map_err(rpc_error)?.map_err(failed)?;
@@ -320,12 +286,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         };
         let ask_again = ask.clone();
         self.duplicate(async move |running| drop(ask_again(running).await));
-        let answer = self
-            .network
-            .call(self.link, option.soft_ttl(), move |running| async move {
-                ask(running).await
-            })
-            .await;
+        let answer =
+            self.network.call(self.link, option.soft_ttl(), move |running| async move { ask(running).await }).await;
         self.trace(format_args!("vote {vote} {answer:?}"));
         let answer = answer.map_err(rpc_error)?.map_err(failed)?;
         if answer.vote_granted {
@@ -341,9 +303,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let answer = self
             .network
-            .call(self.link, option.soft_ttl(), move |running| async move {
-                running.raft.pre_vote(request).await
-            })
+            .call(self.link, option.soft_ttl(), move |running| async move { running.raft.pre_vote(request).await })
             .await;
         self.trace(format_args!("pre-vote {answer:?}"));
         answer.map_err(rpc_error)?.map_err(failed)
@@ -366,9 +326,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         self.trace(format_args!("snapshot {message:?} {answer:?}"));
         let unreachable = |error| StreamingError::Unreachable(Unreachable::new(&error));
         let answer = answer.map_err(unreachable)?;
-        answer.map_err(|fatal| {
-            StreamingError::Network(NetworkError::new(&io::Error::other(fatal.to_string())))
-        })
+        answer.map_err(|fatal| StreamingError::Network(NetworkError::new(&io::Error::other(fatal.to_string()))))
     }
 
     async fn transfer_leader(

@@ -38,10 +38,7 @@ where
 }
 
 /// Lets simulated time pass.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "only this makes simulated time pass, and it costs nothing"
-)]
+#[expect(clippy::disallowed_methods, reason = "only this makes simulated time pass, and it costs nothing")]
 pub(crate) async fn advance(time: Duration) {
     tokio::time::sleep(time).await;
 }
@@ -72,10 +69,7 @@ impl Process {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let guarded = Guarded {
-            process: self.clone(),
-            work: Box::pin(PROCESS.scope(self.clone(), work)),
-        };
+        let guarded = Guarded { process: self.clone(), work: Box::pin(PROCESS.scope(self.clone(), work)) };
         let handle = Seeded::spawn(guarded);
         let mut tasks = self.tasks();
         if tasks.running.len() >= 256 {
@@ -158,11 +152,7 @@ impl<F: Future> Future for Guarded<F> {
 pub(crate) async fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
-    if PROCESS.try_with(|_| ()).is_ok() {
-        Ok(work())
-    } else {
-        tokio::task::spawn_blocking(work).await
-    }
+    if PROCESS.try_with(|_| ()).is_ok() { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
 }
 
 /// The runtime for openraft; see the module.
@@ -201,17 +191,11 @@ impl AsyncRuntime for Runtime {
         Tokio::sleep_until(deadline)
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(
-        duration: Duration,
-        future: F,
-    ) -> Self::Timeout<R, F> {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
         Tokio::timeout(duration, future)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
-        deadline: Self::Instant,
-        future: F,
-    ) -> Self::Timeout<R, F> {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
         Tokio::timeout_at(deadline, future)
     }
 
@@ -224,9 +208,7 @@ impl AsyncRuntime for Runtime {
             return Seeded::thread_rng();
         }
         let seed = getrandom::u64().expect("the operating system has random numbers");
-        Seeded::scope(seed, async { Seeded::thread_rng() })
-            .now_or_never()
-            .expect("getting a generator does not wait")
+        Seeded::scope(seed, async { Seeded::thread_rng() }).now_or_never().expect("getting a generator does not wait")
     }
 
     fn new(threads: usize) -> Self {

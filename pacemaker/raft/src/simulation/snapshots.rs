@@ -38,9 +38,7 @@ impl SimulatedSnapshots {
     /// Removes a file.
     pub(crate) fn remove(&self, path: &Path) -> io::Result<()> {
         let removed = self.files().remove(path);
-        removed
-            .map(drop)
-            .ok_or_else(|| io::ErrorKind::NotFound.into())
+        removed.map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// The names of all files.
@@ -59,8 +57,6 @@ impl SimulatedSnapshots {
     }
 
     fn files(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Vec<u8>>> {
-        self.files
-            .lock()
-            .expect("the simulation has a single thread")
+        self.files.lock().expect("the simulation has a single thread")
     }
 }

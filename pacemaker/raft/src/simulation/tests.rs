@@ -113,9 +113,7 @@ fn same_seed_gives_the_same_trace() {
 fn single_seed_passes() {
     let story = std::env::var(STORY).unwrap_or_else(|_| Scenario::KillLeader.name());
     let seed = std::env::var(SEED).unwrap_or_else(|_| "0".to_owned());
-    let known = Scenario::ALL
-        .into_iter()
-        .find(|known| known.name() == story);
+    let known = Scenario::ALL.into_iter().find(|known| known.name() == story);
     let story = known.expect("the variable names a story");
     let seed: u64 = seed.parse().expect("the seed is a number");
     let verdict = run(story, seed, std::env::var(TRACE).is_ok());
@@ -144,9 +142,7 @@ fn run(_: Scenario, _: u64, _: bool) -> Verdict {
 
 fn run_seeds(story: Scenario, weight: u16) {
     let seeds: u64 = rounds(1, weight.div_ceil(2), 10 * weight);
-    let failed: Vec<String> = (1..=seeds)
-        .filter_map(|seed| run_in_process(story, seed).err())
-        .collect();
+    let failed: Vec<String> = (1..=seeds).filter_map(|seed| run_in_process(story, seed).err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 

@@ -36,9 +36,7 @@ impl RaftStateMachine<TypeConfig> for CheckedMachine {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             let seen = entry.clone();
-            self.inner
-                .apply(stream::iter([Ok((entry, responder))]))
-                .await?;
+            self.inner.apply(stream::iter([Ok((entry, responder))])).await?;
             self.checker.on_applied(self.machine, &seen, &self.replica);
         }
         Ok(())
@@ -46,8 +44,7 @@ impl RaftStateMachine<TypeConfig> for CheckedMachine {
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if let Some(applied) = self.inner.applied() {
-            self.checker
-                .state(self.machine, applied.index(), &self.replica);
+            self.checker.state(self.machine, applied.index(), &self.replica);
         }
         self.inner.try_create_snapshot_builder(force).await
     }
@@ -56,24 +53,15 @@ impl RaftStateMachine<TypeConfig> for CheckedMachine {
         self.inner.get_snapshot_builder().await
     }
 
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: SnapshotBytes,
-    ) -> io::Result<()> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotBytes) -> io::Result<()> {
         self.inner.install_snapshot(meta, snapshot).await?;
         let applied = self.inner.applied().map(|applied| applied.index());
-        self.checker.record(format_args!(
-            "{} installed snapshot {applied:?}",
-            self.machine
-        ));
+        self.checker.record(format_args!("{} installed snapshot {applied:?}", self.machine));
         self.checker.restored(self.machine, applied, &self.replica);
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotBytes>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotBytes>>> {
         self.inner.get_current_snapshot().await
     }
 }

@@ -56,11 +56,7 @@ struct Promise {
 impl Checker {
     /// Starts to observe a run.
     pub(crate) fn new(is_verbose: bool) -> Self {
-        Self {
-            inner: Mutex::default(),
-            started: Instant::now(),
-            is_verbose,
-        }
+        Self { inner: Mutex::default(), started: Instant::now(), is_verbose }
     }
 
     /// Simulated milliseconds since the run began.
@@ -83,9 +79,7 @@ impl Checker {
     pub(crate) fn violation(&self, message: impl Display) {
         self.record(format_args!("WRONG {message}"));
         let at = self.now();
-        self.inner()
-            .violations
-            .push(format!("at {at} ms: {message}"));
+        self.inner().violations.push(format!("at {at} ms: {message}"));
     }
 
     /// Called when a machine has applied an entry.
@@ -104,21 +98,13 @@ impl Checker {
             {
                 inner.effects.entry(key.clone()).or_insert(index);
             }
-            (
-                *inner.entries.entry(index).or_insert(digest),
-                inner.applied.insert(machine, index),
-            )
+            (*inner.entries.entry(index).or_insert(digest), inner.applied.insert(machine, index))
         };
         if before.0 != digest {
-            self.violation(format_args!(
-                "machine {machine} applied a different entry {index} than others"
-            ));
+            self.violation(format_args!("machine {machine} applied a different entry {index} than others"));
         }
         if before.1.is_some_and(|before| before + 1 != index) {
-            self.violation(format_args!(
-                "machine {machine} applied {index} after {:?}",
-                before.1
-            ));
+            self.violation(format_args!("machine {machine} applied {index} after {:?}", before.1));
         }
         if index.is_multiple_of(STATE_EVERY) || self.inner().states.contains_key(&index) {
             self.state(machine, index, replica);
@@ -131,9 +117,7 @@ impl Checker {
         let bytes = rmp_serde::to_vec(&(copy.state, copy.now)).expect("a state can be written");
         let hash = Hash::of(&bytes);
         if *self.inner().states.entry(index).or_insert(hash) != hash {
-            self.violation(format_args!(
-                "machine {machine} has a different state at {index} than others"
-            ));
+            self.violation(format_args!("machine {machine} has a different state at {index} than others"));
         }
     }
 
@@ -159,9 +143,9 @@ impl Checker {
                 self.inner().leaders.insert(term, machine);
                 self.record(format_args!("{machine} leads term {term}"));
             }
-            Some(known) if known != machine => self.violation(format_args!(
-                "machines {known} and {machine} both lead term {term}"
-            )),
+            Some(known) if known != machine => {
+                self.violation(format_args!("machines {known} and {machine} both lead term {term}"))
+            }
             Some(_) => {}
         }
     }
@@ -187,10 +171,7 @@ impl Checker {
         self.record(format_args!("{machine} starts, {vote_text}, {last_text}"));
         let promise = self.inner().promises.get(&machine).copied();
         let promise = promise.unwrap_or_default();
-        if !matches!(
-            vote.partial_cmp(&promise.vote),
-            Some(Ordering::Equal | Ordering::Greater)
-        ) {
+        if !matches!(vote.partial_cmp(&promise.vote), Some(Ordering::Equal | Ordering::Greater)) {
             self.violation(format_args!(
                 "machine {machine} promised {:?}, but came back with {vote_text}",
                 promise.vote
@@ -229,9 +210,7 @@ impl Checker {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner
-            .lock()
-            .expect("the simulation has a single thread")
+        self.inner.lock().expect("the simulation has a single thread")
     }
 }
 

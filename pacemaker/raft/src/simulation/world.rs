@@ -88,17 +88,13 @@ impl World {
     }
 
     async fn initialize(&self, members: &[u64]) {
-        let members: BTreeMap<u64, MemberNode> =
-            members.iter().map(|&id| (id, member_node(id))).collect();
+        let members: BTreeMap<u64, MemberNode> = members.iter().map(|&id| (id, member_node(id))).collect();
         let result = self
             .network
-            .call((CLIENTS, 1), HEAL_TIMEOUT, |running| async move {
-                running.raft.initialize(members).await
-            })
+            .call((CLIENTS, 1), HEAL_TIMEOUT, |running| async move { running.raft.initialize(members).await })
             .await;
         if !matches!(result, Ok(Ok(()))) {
-            self.checker
-                .violation(format_args!("could not create the group: {result:?}"));
+            self.checker.violation(format_args!("could not create the group: {result:?}"));
         }
         let command = Command::InitializeCluster(InitializeCluster {
             closes_ports: false,
@@ -123,9 +119,7 @@ impl World {
 
     /// The machine with this number, which must exist.
     pub(crate) fn machine(&self, id: u64) -> Arc<Machine> {
-        self.network
-            .machine(id)
-            .expect("the story has created this machine")
+        self.network.machine(id).expect("the story has created this machine")
     }
 
     /// The numbers of all machines.
@@ -143,10 +137,7 @@ impl World {
 
     /// The machines that have not been given up.
     fn members(&self) -> Vec<u64> {
-        let excluded = self
-            .excluded
-            .lock()
-            .expect("the simulation has a single thread");
+        let excluded = self.excluded.lock().expect("the simulation has a single thread");
         let mut ids = self.ids();
         ids.retain(|id| !excluded.contains(id));
         ids
@@ -186,13 +177,10 @@ impl World {
         let started = self.checker.now();
         let command = workspace(&format!("probe-{started}"));
         if self.write_within(ids, limit, &command).await.is_none() {
-            self.checker.violation(format_args!(
-                "machines {ids:?} did not write within {limit:?}"
-            ));
+            self.checker.violation(format_args!("machines {ids:?} did not write within {limit:?}"));
         }
         let elapsed = self.checker.now() - started;
-        self.checker
-            .record(format_args!("{ids:?} wrote in {elapsed} ms"));
+        self.checker.record(format_args!("{ids:?} wrote in {elapsed} ms"));
     }
 
     /// Checks that the group becomes writable in time.
@@ -204,19 +192,11 @@ impl World {
     pub(crate) fn log_time(&self) -> Timestamp {
         let machines = self.network.machines();
         let times = machines.iter().filter_map(|machine| machine.running());
-        times
-            .map(|running| running.replica.newest_time())
-            .max()
-            .unwrap_or_default()
+        times.map(|running| running.replica.newest_time()).max().unwrap_or_default()
     }
 
     /// Tries these machines in turn until one has written `command`; `None` if that takes longer than `limit`.
-    async fn write_within(
-        &self,
-        ids: &[u64],
-        limit: Duration,
-        command: &Command,
-    ) -> Option<Written> {
+    async fn write_within(&self, ids: &[u64], limit: Duration, command: &Command) -> Option<Written> {
         let timeout = TIMEOUT.max(limit / 3);
         let tries = async {
             loop {
@@ -225,9 +205,7 @@ impl World {
                     let command = command.clone();
                     let written = self
                         .network
-                        .call((CLIENTS, id), timeout, move |running| {
-                            write(machine, running, command)
-                        })
+                        .call((CLIENTS, id), timeout, move |running| write(machine, running, command))
                         .await;
                     if let Ok(written @ Written::At(..)) = written {
                         return written;
@@ -253,16 +231,14 @@ impl World {
 
     /// Hands leadership to another machine, which may fail.
     pub(crate) async fn hand_over(&self, leader: u64, to: u64) {
-        self.checker
-            .record(format_args!("{leader} hands over to {to}"));
-        let request = self
-            .network
-            .call((CLIENTS, leader), TIMEOUT, move |running| async move {
-                running.raft.trigger().transfer_leader(to).await
-            })
-            .await;
-        self.checker
-            .record(format_args!("{leader} handed over: {request:?}"));
+        self.checker.record(format_args!("{leader} hands over to {to}"));
+        let request =
+            self.network
+                .call((CLIENTS, leader), TIMEOUT, move |running| async move {
+                    running.raft.trigger().transfer_leader(to).await
+                })
+                .await;
+        self.checker.record(format_args!("{leader} handed over: {request:?}"));
     }
 
     /// Makes these machines the voters. Retries until it succeeds, despite all faults.
@@ -273,35 +249,24 @@ impl World {
                 let wanted: BTreeSet<u64> = voters.iter().copied().collect();
                 let done = self
                     .network
-                    .call((CLIENTS, leader), HEAL_TIMEOUT, move |running| {
-                        change(running.raft, wanted)
-                    })
+                    .call((CLIENTS, leader), HEAL_TIMEOUT, move |running| change(running.raft, wanted))
                     .await;
-                self.checker.record(format_args!(
-                    "{leader} makes {voters:?} the voters: {done:?}"
-                ));
+                self.checker.record(format_args!("{leader} makes {voters:?} the voters: {done:?}"));
                 if matches!(done, Ok(Ok(()))) {
                     return;
                 }
                 advance(POLL_INTERVAL).await;
             }
         };
-        if tokio::time::timeout(MEMBERSHIP_TIMEOUT, change)
-            .await
-            .is_err()
-        {
-            self.checker
-                .violation(format_args!("{voters:?} never became the voters"));
+        if tokio::time::timeout(MEMBERSHIP_TIMEOUT, change).await.is_err() {
+            self.checker.violation(format_args!("{voters:?} never became the voters"));
         }
     }
 
     /// Stops expecting this machine to agree, because it was removed, or its disk is damaged.
     pub(crate) fn exclude(&self, id: u64) {
         self.checker.record(format_args!("{id} is given up"));
-        self.excluded
-            .lock()
-            .expect("the simulation has a single thread")
-            .insert(id);
+        self.excluded.lock().expect("the simulation has a single thread").insert(id);
     }
 
     /// Stops the clients, and checks that all machines and all answers agree.
@@ -311,18 +276,13 @@ impl World {
         self.is_done.store(true, Ordering::Relaxed);
         for client in std::mem::take(&mut self.clients) {
             if let Err(error) = client.await {
-                self.checker
-                    .violation(format_args!("a client failed: {error}"));
+                self.checker.violation(format_args!("a client failed: {error}"));
             }
         }
         self.check_no_joint_config();
-        if tokio::time::timeout(CONVERGE_TIMEOUT, self.check_agreement())
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(CONVERGE_TIMEOUT, self.check_agreement()).await.is_err() {
             let applied = self.applied();
-            self.checker
-                .violation(format_args!("the machines do not agree: {applied:?}"));
+            self.checker.violation(format_args!("the machines do not agree: {applied:?}"));
         }
         for id in self.members() {
             let machine = self.machine(id);
@@ -332,10 +292,7 @@ impl World {
             }
         }
         let counts = {
-            let history = self
-                .history
-                .lock()
-                .expect("the simulation has a single thread");
+            let history = self.history.lock().expect("the simulation has a single thread");
             history.check(&self.checker);
             history.counts()
         };
@@ -347,10 +304,7 @@ impl World {
             counts.1,
             self.checker.leaders(),
         );
-        Verdict {
-            violations,
-            summary,
-        }
+        Verdict { violations, summary }
     }
 
     async fn check_agreement(&self) {
@@ -382,9 +336,7 @@ impl World {
                 let metrics = metrics.borrow_watched();
                 let configurations = metrics.membership_config.membership().get_joint_config();
                 if configurations.len() > 1 {
-                    self.checker.violation(format_args!(
-                        "a change of the members is half done: {configurations:?}"
-                    ));
+                    self.checker.violation(format_args!("a change of the members is half done: {configurations:?}"));
                 }
             }
         }
@@ -392,17 +344,12 @@ impl World {
 }
 
 fn member_node(id: u64) -> MemberNode {
-    MemberNode {
-        address: id.to_string(),
-        incarnation: String::new(),
-    }
+    MemberNode { address: id.to_string(), incarnation: String::new() }
 }
 
 async fn change(raft: Raft, voters: BTreeSet<u64>) -> Result<(), String> {
     for &id in &voters {
-        raft.add_learner(id, member_node(id), true)
-            .await
-            .map_err(|error| error.to_string())?;
+        raft.add_learner(id, member_node(id), true).await.map_err(|error| error.to_string())?;
     }
     let changed = raft.change_membership(voters, false).await;
     changed.map(drop).map_err(|error| error.to_string())

@@ -18,11 +18,7 @@ fn now() -> Timestamp {
 }
 
 fn subject(node: u64) -> Subject {
-    Subject {
-        cluster: "c1".to_owned(),
-        node: NodeId(node),
-        roles: BTreeSet::from([Role::Heart, Role::Router]),
-    }
+    Subject { cluster: "c1".to_owned(), node: NodeId(node), roles: BTreeSet::from([Role::Heart, Role::Router]) }
 }
 
 #[test]
@@ -40,10 +36,7 @@ fn issued_certificates_are_usable_and_expire() {
     assert_ne!(again.certificate, identity.certificate);
     let tls = Tls::new(identity).unwrap();
     let remaining = tls.expires().since(now());
-    assert!(
-        remaining <= TTL && remaining > Span(TTL.0 - 60_000),
-        "{remaining}"
-    );
+    assert!(remaining <= TTL && remaining > Span(TTL.0 - 60_000), "{remaining}");
     tls.replace(again).unwrap();
 }
 
@@ -65,11 +58,7 @@ fn every_certificate_has_the_name_that_other_programs_check() {
 fn only_requests_of_the_right_kind_are_signed() {
     let authority = Authority::create("c1", now()).unwrap();
     let other_kind = KeyPair::generate_for(&PKCS_ED25519).unwrap();
-    let other_kind = CertificateParams::default()
-        .serialize_request(&other_kind)
-        .unwrap()
-        .pem()
-        .unwrap();
+    let other_kind = CertificateParams::default().serialize_request(&other_kind).unwrap().pem().unwrap();
     let good = NodeKey::generate().unwrap().signing_request().unwrap();
     let forged = good.replacen('M', "N", 3);
 
@@ -97,10 +86,7 @@ fn ca_is_stored_intact_and_private() {
     authority.store(&path).unwrap();
     let loaded = Authority::load(&path).unwrap().unwrap();
 
-    assert_eq!(
-        loaded.fingerprint().unwrap(),
-        authority.fingerprint().unwrap()
-    );
+    assert_eq!(loaded.fingerprint().unwrap(), authority.fingerprint().unwrap());
     let mode = path.join("ca.key").metadata().unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let identity = loaded.issue(&subject(7), now(), TTL).unwrap();

@@ -65,9 +65,7 @@ impl Members {
         }
         let deadline = Instant::now() + TIMEOUT;
         let comparison = Comparison::begin();
-        let request = self
-            .proposer
-            .call(status.leader?, &Request::Status, deadline);
+        let request = self.proposer.call(status.leader?, &Request::Status, deadline);
         let Ok(PeerResponse::Status(leader)) = request.await else {
             return None;
         };
@@ -78,11 +76,7 @@ impl Members {
 }
 
 /// What is wrong with clocks, one sentence each. `others` are nodes that are not pacemakers.
-pub(super) fn problems(
-    status: &ClusterStatus,
-    nodes: &[Node],
-    others: &BTreeMap<NodeId, i64>,
-) -> Vec<MachineProblem> {
+pub(super) fn problems(status: &ClusterStatus, nodes: &[Node], others: &BTreeMap<NodeId, i64>) -> Vec<MachineProblem> {
     let Some(leader) = status.leader else {
         return Vec::new();
     };
@@ -91,11 +85,8 @@ pub(super) fn problems(
         let name = node.map_or("", |node| &node.description.name);
         format!("node {id} ({name})")
     };
-    let members: BTreeMap<NodeId, i64> = status
-        .members
-        .iter()
-        .filter_map(|member| Some((member.node, member.clock_ahead_ms?)))
-        .collect();
+    let members: BTreeMap<NodeId, i64> =
+        status.members.iter().filter_map(|member| Some((member.node, member.clock_ahead_ms?))).collect();
     let reference = majority_offset(members.values().copied().collect());
     let mut problems = Vec::new();
     if is_skewed(reference) {
@@ -106,9 +97,7 @@ pub(super) fn problems(
         );
         problems.push(MachineProblem::of(leader, text));
     }
-    let non_members = others
-        .iter()
-        .filter(|(node, _)| !members.contains_key(node));
+    let non_members = others.iter().filter(|(node, _)| !members.contains_key(node));
     for (node, ahead_ms) in members.iter().chain(non_members) {
         let ahead_ms = ahead_ms.saturating_sub(reference);
         if *node != leader && is_skewed(ahead_ms) {
@@ -132,15 +121,8 @@ pub(super) fn problems(
 fn majority_offset(mut ahead: Vec<i64>) -> i64 {
     ahead.sort_unstable();
     let median = ahead.get(ahead.len() / 2).copied().unwrap_or(0);
-    let agreeing = ahead
-        .iter()
-        .filter(|other| !is_skewed(median.saturating_sub(**other)))
-        .count();
-    if ahead.len() >= CLOCKS_MIN && agreeing * 2 > ahead.len() {
-        median
-    } else {
-        0
-    }
+    let agreeing = ahead.iter().filter(|other| !is_skewed(median.saturating_sub(**other))).count();
+    if ahead.len() >= CLOCKS_MIN && agreeing * 2 > ahead.len() { median } else { 0 }
 }
 
 fn is_skewed(ahead_ms: i64) -> bool {
@@ -202,10 +184,7 @@ mod tests {
 
     #[test]
     fn clock_skew_from_the_leader_is_reported_with_its_size() {
-        assert_eq!(
-            messages(&[0, 900, -900], &[(7, 1_000)]),
-            Vec::<String>::new()
-        );
+        assert_eq!(messages(&[0, 900, -900], &[(7, 1_000)]), Vec::<String>::new());
         assert_eq!(
             messages(&[0, 3_600_500, 3], &[(7, -12_345)]),
             [

@@ -31,9 +31,7 @@ impl Members {
         let successors = group.successors();
         let successors = successors.filter(|member| self.has_caught_up(group, member));
         let requests = successors.map(|member| async move {
-            let answer = self
-                .proposer
-                .call(member.number, &Request::Status, deadline);
+            let answer = self.proposer.call(member.number, &Request::Status, deadline);
             match answer.await {
                 Ok(PeerResponse::Status(status)) => Some((status.disk_available?, member.number)),
                 Ok(_) | Err(_) => None,
@@ -41,9 +39,7 @@ impl Members {
         });
         let answers = futures_util::future::join_all(requests).await;
         let most_free = answers.into_iter().flatten().max();
-        let Some((free, successor)) =
-            most_free.filter(|(free, _)| *free >= local_free + MARGIN_BYTES)
-        else {
+        let Some((free, successor)) = most_free.filter(|(free, _)| *free >= local_free + MARGIN_BYTES) else {
             return false;
         };
         tracing::warn!(

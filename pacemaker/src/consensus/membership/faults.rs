@@ -35,14 +35,10 @@ impl Findings<'_> {
         let checks = || members().filter_map(|member| self.checks.get(&member.node));
         if checks().any(is_slow) {
             Some("their disks record votes too slowly")
-        } else if members()
-            .any(|member| member.is_reachable && !self.observers(member.node).is_empty())
-        {
+        } else if members().any(|member| member.is_reachable && !self.observers(member.node).is_empty()) {
             Some("they cannot reach each other")
         } else {
-            checks()
-                .any(is_lossy)
-                .then_some("their network loses packets")
+            checks().any(is_lossy).then_some("their network loses packets")
         }
     }
 
@@ -62,8 +58,7 @@ impl Findings<'_> {
     /// The pacemakers that cannot reach a node.
     fn observers(&self, node: NodeId) -> BTreeSet<NodeId> {
         let members = self.status.members.iter();
-        let observers =
-            members.filter(|member| member.cannot_reach.iter().flatten().any(|one| *one == node));
+        let observers = members.filter(|member| member.cannot_reach.iter().flatten().any(|one| *one == node));
         observers.map(|member| member.node).collect()
     }
 
@@ -72,11 +67,7 @@ impl Findings<'_> {
         let is_up = matches!(node.state, NodeState::Active | NodeState::Draining);
         let check = self.checks.get(&node.id);
         let has_wrong_clock = check.is_some_and(|check| self.clock_fault(node.id, check).is_some());
-        let observers: Vec<String> = self
-            .observers(node.id)
-            .into_iter()
-            .map(|one| self.name(one))
-            .collect();
+        let observers: Vec<String> = self.observers(node.id).into_iter().map(|one| self.name(one)).collect();
         let api = &node.description.api;
         let port = api.trim_end_matches('/').rsplit(':').next()?;
         (is_up && !has_wrong_clock && !observers.is_empty()).then(|| format!(
@@ -89,20 +80,12 @@ impl Findings<'_> {
     /// If packets to all other machines get lost, the fault is at this one.
     fn packet_loss(&self) -> Vec<MachineProblem> {
         let local_node = self.status.answered_by;
-        let others = self
-            .checks
-            .iter()
-            .filter(|(node, check)| **node != local_node && check.lost < PINGS);
-        let lossy: Vec<_> = others
-            .clone()
-            .filter(|(_, check)| is_lossy(check))
-            .collect();
+        let others = self.checks.iter().filter(|(node, check)| **node != local_node && check.lost < PINGS);
+        let lossy: Vec<_> = others.clone().filter(|(_, check)| is_lossy(check)).collect();
         let advice = "check the cable and the switch; `ip -s link` shows errors";
         if lossy.len() > 1 && lossy.len() == others.count() {
             let name = self.name(local_node);
-            let text = format!(
-                "The network loses packets between {name} and all other machines: {advice}."
-            );
+            let text = format!("The network loses packets between {name} and all other machines: {advice}.");
             return vec![MachineProblem::of(local_node, text)];
         }
         let messages = lossy.into_iter().map(|(node, check)| {
@@ -124,13 +107,9 @@ impl Findings<'_> {
             "The disk of {name} takes more than {seconds}s for a write: find the cause with `iostat -x 1` there, or move its work away with `pm node drain {node}`."
         ));
         let usage = check.disk.map(|disk| disk.fill);
-        let full =
-            usage.filter(|usage| usage.percent() >= FULL_PERCENT && usage.free < AMPLE_BYTES);
+        let full = usage.filter(|usage| usage.percent() >= FULL_PERCENT && usage.free < AMPLE_BYTES);
         let full = full.map(|usage| {
-            format!(
-                "The disk of {name} is {} % full: `pm cluster disk` shows what takes the space.",
-                usage.percent()
-            )
+            format!("The disk of {name} is {} % full: `pm cluster disk` shows what takes the space.", usage.percent())
         });
         slow.into_iter().chain(full).collect()
     }
@@ -139,28 +118,17 @@ impl Findings<'_> {
         let (name, local_node) = (self.name(node), self.name(self.status.answered_by));
         let advice = "run `timedatectl set-ntp true` on the machine whose `date` is wrong";
         if check.is_expired {
-            return Some(format!(
-                "The certificate of {name} has expired by the clock of {local_node}: {advice}."
-            ));
+            return Some(format!("The certificate of {name} has expired by the clock of {local_node}: {advice}."));
         }
         let mut members = self.status.members.iter();
-        let is_compared =
-            members.any(|member| member.node == node && member.clock_ahead_ms.is_some());
-        let ahead = check
-            .clock_ahead_ms
-            .filter(|ahead| ahead.unsigned_abs() > SKEW_THRESHOLD_MS && !is_compared)?;
-        Some(format!(
-            "The clock of {name} is {} that of {local_node}: {advice}.",
-            describe(ahead)
-        ))
+        let is_compared = members.any(|member| member.node == node && member.clock_ahead_ms.is_some());
+        let ahead = check.clock_ahead_ms.filter(|ahead| ahead.unsigned_abs() > SKEW_THRESHOLD_MS && !is_compared)?;
+        Some(format!("The clock of {name} is {} that of {local_node}: {advice}.", describe(ahead)))
     }
 
     fn name(&self, id: NodeId) -> String {
         let node = self.nodes.iter().find(|node| node.id == id);
-        format!(
-            "node {id} ({})",
-            node.map_or("", |node| &node.description.name)
-        )
+        format!("node {id} ({})", node.map_or("", |node| &node.description.name))
     }
 }
 

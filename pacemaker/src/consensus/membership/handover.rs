@@ -34,10 +34,7 @@ impl Members {
             let link = self.peers.quick_link(*number);
             link.is_some_and(|link| link.silent_for() >= UNREACHABLE_AFTER)
         };
-        members
-            .map(|member| member.number)
-            .filter(is_silent)
-            .collect()
+        members.map(|member| member.number).filter(is_silent).collect()
     }
 
     /// The leader that cannot reach this pacemaker, if there is one.
@@ -74,9 +71,7 @@ impl Members {
             let cut_off = find_cut_off_leader(&group, &statuses);
             let is_confirmed = replace(&mut was_cut_off, cut_off.is_some());
             self.record_cut_off(cut_off.filter(|_| is_confirmed));
-            let successor = self
-                .better_leader(&group, statuses)
-                .filter(|_| cut_off.is_none());
+            let successor = self.better_leader(&group, statuses).filter(|_| cut_off.is_none());
             let is_confirmed = replace(&mut had_successor, successor.is_some());
             if let Some(successor) = successor.filter(|_| is_confirmed) {
                 tracing::error!(
@@ -103,17 +98,9 @@ impl Members {
 
     fn better_leader(&self, group: &Group, statuses: BTreeMap<u64, MemberStatus>) -> Option<u64> {
         let statuses = statuses.into_iter();
-        let unreachable =
-            statuses.map(|(member, status)| (member, status.unreached.unwrap_or_default()));
-        let ready = group
-            .successors()
-            .filter(|member| self.has_caught_up(group, member));
-        successor(
-            group.own,
-            &group.voters(),
-            &unreachable.collect(),
-            ready.map(|member| member.number),
-        )
+        let unreachable = statuses.map(|(member, status)| (member, status.unreached.unwrap_or_default()));
+        let ready = group.successors().filter(|member| self.has_caught_up(group, member));
+        successor(group.own, &group.voters(), &unreachable.collect(), ready.map(|member| member.number))
     }
 }
 
@@ -132,15 +119,9 @@ fn successor(
     unreachable: &UnreachablePeers,
     mut candidates: impl Iterator<Item = u64>,
 ) -> Option<u64> {
-    let reaches = |from: u64, to: u64| {
-        unreachable
-            .get(&from)
-            .is_some_and(|them| !them.contains(&to))
-    };
+    let reaches = |from: u64, to: u64| unreachable.get(&from).is_some_and(|them| !them.contains(&to));
     let is_connected = |member: u64| {
-        let others = voters
-            .iter()
-            .filter(|other| reaches(**other, member) && reaches(member, **other));
+        let others = voters.iter().filter(|other| reaches(**other, member) && reaches(member, **other));
         others.count() * 2 > voters.len()
     };
     let has_complaint = unreachable.values().any(|them| them.contains(&leader));
@@ -157,34 +138,16 @@ mod tests {
     /// The successor of member 1 in a group of three.
     fn successor_if(unreachable: &[(u64, &[u64])]) -> Option<u64> {
         let unreachable = unreachable.iter();
-        let unreachable =
-            unreachable.map(|(member, them)| (*member, them.iter().copied().collect()));
-        successor(
-            1,
-            &[1, 2, 3].into(),
-            &unreachable.collect(),
-            [2, 3].into_iter(),
-        )
+        let unreachable = unreachable.map(|(member, them)| (*member, them.iter().copied().collect()));
+        successor(1, &[1, 2, 3].into(), &unreachable.collect(), [2, 3].into_iter())
     }
 
     #[test]
     fn a_leader_hands_over_only_to_a_member_that_can_do_better() {
         assert_eq!(successor_if(&[(1, &[]), (2, &[1]), (3, &[1])]), Some(2));
-        assert_eq!(
-            successor_if(&[(1, &[]), (2, &[1]), (3, &[])]),
-            None,
-            "a majority reaches it"
-        );
+        assert_eq!(successor_if(&[(1, &[]), (2, &[1]), (3, &[])]), None, "a majority reaches it");
         assert_eq!(successor_if(&[(1, &[])]), None, "no follower answered");
-        assert_eq!(
-            successor_if(&[(1, &[3]), (2, &[1, 3])]),
-            None,
-            "2 would get no vote"
-        );
-        assert_eq!(
-            successor_if(&[(1, &[]), (2, &[1, 3]), (3, &[1, 2])]),
-            None,
-            "all have a firewall"
-        );
+        assert_eq!(successor_if(&[(1, &[3]), (2, &[1, 3])]), None, "2 would get no vote");
+        assert_eq!(successor_if(&[(1, &[]), (2, &[1, 3]), (3, &[1, 2])]), None, "all have a firewall");
     }
 }

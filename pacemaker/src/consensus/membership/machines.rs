@@ -66,10 +66,7 @@ common::debug_fields!(MachineChecker);
 
 impl MachineChecker {
     pub(crate) fn new(requests: NodeRequests) -> Self {
-        Self {
-            requests,
-            last: Mutex::default(),
-        }
+        Self { requests, last: Mutex::default() }
     }
 
     pub(super) async fn check(&self, nodes: &[Node]) -> Arc<MachineChecks> {
@@ -80,37 +77,22 @@ impl MachineChecker {
         let mut nodes = nodes.to_vec();
         nodes.sort_by_key(|node| node.state != NodeState::Down);
         nodes.truncate(MACHINES_MAX);
-        let checks =
-            stream::iter(nodes).map(|node| async move { (node.id, self.check_one(&node).await) });
-        let checks: Arc<MachineChecks> =
-            Arc::new(checks.buffer_unordered(CONCURRENCY).collect().await);
-        let is_healthy =
-            |one: &MachineCheck| one.lost == 0 && one.disk.is_some_and(|disk| !disk.is_slow);
-        let ttl = if checks.values().all(is_healthy) {
-            CACHE_TTL
-        } else {
-            FAULT_CACHE_TTL
-        };
+        let checks = stream::iter(nodes).map(|node| async move { (node.id, self.check_one(&node).await) });
+        let checks: Arc<MachineChecks> = Arc::new(checks.buffer_unordered(CONCURRENCY).collect().await);
+        let is_healthy = |one: &MachineCheck| one.lost == 0 && one.disk.is_some_and(|disk| !disk.is_slow);
+        let ttl = if checks.values().all(is_healthy) { CACHE_TTL } else { FAULT_CACHE_TTL };
         *last = Some((Instant::now() + ttl, Arc::clone(&checks)));
         checks
     }
 
     async fn check_one(&self, node: &Node) -> MachineCheck {
-        let mut check = MachineCheck {
-            lost: lost_pings(&node.description.api).await,
-            ..MachineCheck::default()
-        };
+        let mut check = MachineCheck { lost: lost_pings(&node.description.api).await, ..MachineCheck::default() };
         if check.lost == PINGS {
             return check;
         }
         let timeout = SLOW_WRITE.duration() + ANSWER_TIMEOUT;
         let sent = async {
-            self.requests
-                .get(node, CHECK.path)?
-                .timeout(timeout)
-                .send()
-                .await
-                .map_err(|error| error_chain(&error))
+            self.requests.get(node, CHECK.path)?.timeout(timeout).send().await.map_err(|error| error_chain(&error))
         };
         match sent.await {
             Ok(answer) => {
@@ -136,10 +118,7 @@ async fn lost_pings(api: &str) -> usize {
     // A name may have addresses that lead nowhere from here, which does not bother other clients either.
     for address in addresses.into_iter().flatten() {
         let pings = join_all((0..PINGS).map(|_| timeout(PING_TIMEOUT, ping(address)))).await;
-        fewest = pings
-            .iter()
-            .filter(|ping| !matches!(ping, Ok(Ok(()))))
-            .count();
+        fewest = pings.iter().filter(|ping| !matches!(ping, Ok(Ok(())))).count();
         if fewest < PINGS {
             break;
         }
@@ -155,10 +134,6 @@ async fn ping(address: SocketAddr) -> io::Result<()> {
 
 fn clock_ahead(answer: &reqwest::Response) -> Option<i64> {
     let date = answer.headers().get(http::header::DATE)?.to_str().ok()?;
-    let remote_time = jiff::fmt::rfc2822::DateTimeParser::new()
-        .parse_timestamp(date)
-        .ok()?;
-    remote_time
-        .as_millisecond()
-        .checked_sub(i64::try_from(wall_clock().0).ok()?)
+    let remote_time = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(date).ok()?;
+    remote_time.as_millisecond().checked_sub(i64::try_from(wall_clock().0).ok()?)
 }

@@ -58,17 +58,14 @@ impl Members {
     /// The same with the problems apart, each with its machine.
     pub(crate) async fn examine(&self) -> Option<(ClusterStatus, Vec<MachineProblem>)> {
         let local = self.proposer.group();
-        let cluster = self
-            .replica
-            .read(|state| state.cluster().map(|(id, _)| id.to_owned()))?;
+        let cluster = self.replica.read(|state| state.cluster().map(|(id, _)| id.to_owned()))?;
         let nodes = self.replica.read(State::nodes);
         let requests = async {
             let leaders_view = self.leaders_view(&local).await;
             let group = leaders_view.unwrap_or_else(|| local.clone());
             (self.query_all(&group, STATUS_TIMEOUT).await, group)
         };
-        let ((statuses, group), checks) =
-            tokio::join!(requests, self.source.machines.check(&nodes));
+        let ((statuses, group), checks) = tokio::join!(requests, self.source.machines.check(&nodes));
         // Raft keeps naming a leader that is gone, or has lost its majority, until there is another.
         let leader = group.leader.filter(|leader| {
             let is_self = *leader == self.proposer.local_id();
@@ -111,16 +108,9 @@ impl Members {
             application_problems: Vec::new(),
             outdated: Vec::new(),
         };
-        let findings = Findings {
-            status: &status,
-            nodes: &nodes,
-            checks: &checks,
-        };
+        let findings = Findings { status: &status, nodes: &nodes, checks: &checks };
         let mut all = problems(&group, &findings, &statuses, wall_clock());
-        if group.voters().len() == 1
-            && removed.len() > 1
-            && self.replica.read(State::expects_redundancy)
-        {
+        if group.voters().len() == 1 && removed.len() > 1 && self.replica.read(State::expects_redundancy) {
             all.push(MachineProblem::general("Only one pacemaker is left: if it fails, nothing can be changed. Add two with `pm cluster token --roles pacemaker,heart,router`."));
         }
         all.extend(self.other_problems(&findings, &statuses));
@@ -128,21 +118,11 @@ impl Members {
     }
 
     /// The problems of machines.
-    fn other_problems(
-        &self,
-        findings: &Findings<'_>,
-        statuses: &BTreeMap<u64, MemberStatus>,
-    ) -> Vec<MachineProblem> {
-        let skewed = statuses
-            .values()
-            .flat_map(|status| &status.differing_clocks)
-            .map(|(node, ahead_ms)| (*node, *ahead_ms));
+    fn other_problems(&self, findings: &Findings<'_>, statuses: &BTreeMap<u64, MemberStatus>) -> Vec<MachineProblem> {
+        let skewed =
+            statuses.values().flat_map(|status| &status.differing_clocks).map(|(node, ahead_ms)| (*node, *ahead_ms));
         let mut problems = findings.problems();
-        problems.extend(clocks::problems(
-            findings.status,
-            findings.nodes,
-            &skewed.collect(),
-        ));
+        problems.extend(clocks::problems(findings.status, findings.nodes, &skewed.collect()));
         problems.extend(problems_of_nodes(findings.nodes));
         for (node, status) in statuses {
             let Some(line) = &status.bug else { continue };
@@ -156,21 +136,15 @@ impl Members {
 
     /// The disk with the least free space among those with the packages of a pacemaker that answers at once.
     pub(crate) async fn fullest_disk(&self) -> Option<DiskFill> {
-        let statuses = self
-            .query_all(&self.proposer.group(), STATUS_TIMEOUT / 4)
-            .await;
+        let statuses = self.query_all(&self.proposer.group(), STATUS_TIMEOUT / 4).await;
         let disks = statuses.values().map(|status| status.packages_disk);
-        disks
-            .filter(|disk| *disk != DiskFill::default())
-            .min_by_key(|disk| disk.free)
+        disks.filter(|disk| *disk != DiskFill::default()).min_by_key(|disk| disk.free)
     }
 
     /// The most bytes by which the disk with a pacemaker's packages is too full.
     pub(crate) async fn disk_excess(&self) -> u64 {
         let statuses = self.query_all(&self.proposer.group(), STATUS_TIMEOUT).await;
-        let excesses = statuses
-            .values()
-            .map(|status| status.packages_disk.excess());
+        let excesses = statuses.values().map(|status| status.packages_disk.excess());
         excesses.max().unwrap_or_default()
     }
 
@@ -185,20 +159,14 @@ impl Members {
     }
 
     /// The status of each member that answers in time.
-    pub(super) async fn query_all(
-        &self,
-        group: &Group,
-        timeout: Duration,
-    ) -> BTreeMap<u64, MemberStatus> {
+    pub(super) async fn query_all(&self, group: &Group, timeout: Duration) -> BTreeMap<u64, MemberStatus> {
         let deadline = std::time::Instant::now() + timeout;
         let requests = group.members.iter().map(|member| async move {
             if member.number == self.proposer.local_id() {
                 return Some((member.number, self.local_status()));
             }
             let comparison = Comparison::begin();
-            let answer = self
-                .proposer
-                .call(member.number, &Request::Status, deadline);
+            let answer = self.proposer.call(member.number, &Request::Status, deadline);
             match answer.await {
                 Ok(PeerResponse::Status(mut status)) => {
                     let clock = status.clock;
@@ -230,38 +198,23 @@ impl Members {
             differing_clocks: self.clocks.skewed(),
             leads_in: Some(self.proposer.status().term).filter(|_| self.proposer.has_quorum()),
             unreached: Some(self.unreachable()),
-            packages_disk: usage
-                .map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free }),
+            packages_disk: usage.map_or_else(DiskFill::default, |(used, free)| DiskFill { used, free }),
             behind_ms: Some(0),
             bug: host::bugs::recent(),
         }
     }
 }
 
-fn view(
-    group: &Group,
-    member: &Member,
-    nodes: &[Node],
-    status: Option<&MemberStatus>,
-) -> MemberView {
+fn view(group: &Group, member: &Member, nodes: &[Node], status: Option<&MemberStatus>) -> MemberView {
     let node = nodes.iter().find(|node| node.id.0 == member.number);
     MemberView {
         node: NodeId(member.number),
         name: node.map_or_else(String::new, |node| node.description.name.clone()),
-        api: node.map_or_else(
-            || member.address.clone(),
-            |node| node.description.api.clone(),
-        ),
-        part: if member.is_voter {
-            MemberPart::Voter
-        } else {
-            MemberPart::Learner
-        },
+        api: node.map_or_else(|| member.address.clone(), |node| node.description.api.clone()),
+        part: if member.is_voter { MemberPart::Voter } else { MemberPart::Learner },
         is_leader: group.leader == Some(member.number),
         is_reachable: status.is_some(),
-        lag: member
-            .matched
-            .map(|matched| group.last.saturating_sub(matched)),
+        lag: member.matched.map(|matched| group.last.saturating_sub(matched)),
         disk_available: status.and_then(|status| status.disk_available),
         certificate_expires: status.and_then(|status| status.certificate_expires),
         release: status.map(|status| status.release.clone()),
@@ -279,19 +232,13 @@ fn cannot_reach(
     member: u64,
 ) -> Option<Vec<NodeId>> {
     let mut unreachable = statuses.get(&member)?.unreached.clone()?;
-    let silent = checks
-        .iter()
-        .filter(|(_, check)| member == local && check.lost == PINGS);
+    let silent = checks.iter().filter(|(_, check)| member == local && check.lost == PINGS);
     unreachable.extend(silent.map(|(node, _)| node.0).filter(|node| *node != local));
     Some(unreachable.into_iter().map(NodeId).collect())
 }
 
 /// By how many milliseconds a member's clock is ahead of the leader's.
-fn clock_ahead(
-    statuses: &BTreeMap<u64, MemberStatus>,
-    leader: Option<u64>,
-    member: u64,
-) -> Option<i64> {
+fn clock_ahead(statuses: &BTreeMap<u64, MemberStatus>, leader: Option<u64>, member: u64) -> Option<i64> {
     let behind = |member: u64| statuses.get(&member)?.behind_ms;
     behind(leader?)?.checked_sub(behind(member)?)
 }
@@ -323,10 +270,7 @@ fn problems(
 ) -> Vec<MachineProblem> {
     let (status, mut problems) = (findings.status, Vec::new());
     let voters = group.voters();
-    let alive = voters
-        .iter()
-        .filter(|voter| statuses.contains_key(voter))
-        .count();
+    let alive = voters.iter().filter(|voter| statuses.contains_key(voter)).count();
     let needed = voters.len() / 2 + 1;
     if alive < needed {
         problems.push(format!(
@@ -393,9 +337,7 @@ fn problems_of_member(member: &MemberView, active: ProtocolVersion, now: Timesta
             problems.push(format!("The certificate of {name} has expired."));
         }
         Some(expires) if expires.since(now) < EXPIRY_WARNING => {
-            problems.push(format!(
-                "The certificate of {name} expires soon and was not renewed; its log says why."
-            ));
+            problems.push(format!("The certificate of {name} expires soon and was not renewed; its log says why."));
         }
         Some(_) | None => {}
     }
@@ -418,14 +360,9 @@ fn problems_of_nodes(nodes: &[Node]) -> Vec<MachineProblem> {
             MachineProblem::of(node.id, text)
         })
         .collect();
-    let mut routers = nodes
-        .iter()
-        .filter(|node| serves(node, Role::Router))
-        .peekable();
+    let mut routers = nodes.iter().filter(|node| serves(node, Role::Router)).peekable();
     if routers.peek().is_some() && routers.all(|node| is_down(&node)) {
-        problems.push(MachineProblem::general(
-            "No router runs: no application can be reached.",
-        ));
+        problems.push(MachineProblem::general("No router runs: no application can be reached."));
     }
     problems
 }

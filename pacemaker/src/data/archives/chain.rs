@@ -29,12 +29,7 @@ pub(super) type ServiceKey = (ApplicationId, ServiceName);
 impl BackupRunner {
     /// Continues the newest chain if the database has changed, or if the chain does not reach `time` yet. Ends the chain
     /// if the server cannot continue it.
-    pub(crate) async fn extend(
-        &self,
-        key: &ServiceKey,
-        reader: &WalReader,
-        time: Option<Timestamp>,
-    ) -> io::Result<()> {
+    pub(crate) async fn extend(&self, key: &ServiceKey, reader: &WalReader, time: Option<Timestamp>) -> io::Result<()> {
         self.follow_primary(key, reader).await?;
         let archive = self.archive(key);
         let Some((head, chain)) = archive.head.as_ref().zip(archive.chains.last()) else {
@@ -44,16 +39,11 @@ impl BackupRunner {
             return Err(io::Error::other("its primary has just changed"));
         }
         let current = reader.read_state().await?;
-        let archived = LogState {
-            at: chain.until(),
-            transactions: head.transactions,
-            position: head.position,
-        };
+        let archived = LogState { at: chain.until(), transactions: head.transactions, position: head.position };
         if current.position < head.position || reader.head(archived).await?.as_ref() != Some(head) {
             return self.record_event(key, ArchiveEvent::Gap).await;
         }
-        let is_idle = current.transactions == head.transactions
-            && current.position - head.position < IDLE_LOG_BYTES;
+        let is_idle = current.transactions == head.transactions && current.position - head.position < IDLE_LOG_BYTES;
         if is_idle && time.is_none_or(|time| time <= chain.until()) {
             return Ok(());
         }
@@ -67,8 +57,7 @@ impl BackupRunner {
         if self.archive(key).head.is_none() {
             return Ok(());
         }
-        self.extend(key, &self.wal_reader(key).await?, Some(time))
-            .await
+        self.extend(key, &self.wal_reader(key).await?, Some(time)).await
     }
 
     /// Moves the head of the newest chain to the timeline of a new primary. Ends the chain if that is impossible.
@@ -78,74 +67,32 @@ impl BackupRunner {
         let Some((after, chain)) = other.zip(archive.chains.last()) else {
             return Ok(());
         };
-        let Some(fork) = reader
-            .fork_from(&after.lineage)
-            .filter(|_| self.supports(Feature::ArchiveIndex))
-        else {
+        let Some(fork) = reader.fork_from(&after.lineage).filter(|_| self.supports(Feature::ArchiveIndex)) else {
             return self.record_event(key, ArchiveEvent::Ended).await;
         };
         // What the old primary wrote after the fork was never acknowledged.
-        let state = LogState {
-            at: chain.until(),
-            transactions: 0,
-            position: after.position.min(fork),
-        };
-        let Some(head) = reader
-            .head(state)
-            .await?
-            .filter(|head| fork < after.position || head.tail == after.tail)
+        let state = LogState { at: chain.until(), transactions: 0, position: after.position.min(fork) };
+        let Some(head) = reader.head(state).await?.filter(|head| fork < after.position || head.tail == after.tail)
         else {
             return self.record_event(key, ArchiveEvent::Gap).await;
         };
-        let file = self
-            .store_file(
-                key,
-                compress(reader.timeline_switch(state.position)),
-                state.at,
-            )
-            .await?;
-        self.record_event(
-            key,
-            ArchiveEvent::Log {
-                after,
-                file,
-                merges: false,
-                head,
-            },
-        )
-        .await
+        let file = self.store_file(key, compress(reader.timeline_switch(state.position)), state.at).await?;
+        self.record_event(key, ArchiveEvent::Log { after, file, merges: false, head }).await
     }
 
     /// Stores the next file of the log up to `end`. Returns false if there was nothing left to store.
-    async fn append(
-        &self,
-        key: &ServiceKey,
-        reader: &WalReader,
-        end: LogState,
-    ) -> io::Result<bool> {
+    async fn append(&self, key: &ServiceKey, reader: &WalReader, end: LogState) -> io::Result<bool> {
         let archive = self.archive(key);
-        let is_behind =
-            |head: &LogHead| head.lineage == reader.lineage && head.position < end.position;
-        let Some((after, chain)) = archive
-            .head
-            .clone()
-            .filter(is_behind)
-            .zip(archive.chains.last())
-        else {
+        let is_behind = |head: &LogHead| head.lineage == reader.lineage && head.position < end.position;
+        let Some((after, chain)) = archive.head.clone().filter(is_behind).zip(archive.chains.last()) else {
             return Ok(false);
         };
         if archive.is_full() {
-            return Err(io::Error::other(
-                "the archive is full until a base backup succeeds",
-            ));
+            return Err(io::Error::other("the archive is full until a base backup succeeds"));
         }
         self.check_archive_space().await?;
         let state = match after.position + FILE_LOG_BYTES {
-            position if position < end.position => LogState {
-                at: chain.until(),
-                transactions: 0,
-                position,
-            },
+            position if position < end.position => LogState { at: chain.until(), transactions: 0, position },
             _ => end,
         };
         let head = head_at(reader, state).await?;
@@ -154,24 +101,13 @@ impl BackupRunner {
         let log = compress(reader.log(after.position..state.position));
         let bytes = self.read_files(merged).chain(log).boxed();
         let file = self.store_file(key, bytes, state.at).await?;
-        let event = ArchiveEvent::Log {
-            after,
-            file,
-            merges,
-            head,
-        };
+        let event = ArchiveEvent::Log { after, file, merges, head };
         self.record_event(key, event).await.map(|()| true)
     }
 
     /// Refuses more files if the archives have a quarter of the space that they could have on this pacemaker.
     pub(super) async fn check_archive_space(&self) -> io::Result<()> {
-        let on_pacemakers = |state: &State| {
-            state
-                .buckets()
-                .current
-                .is_none()
-                .then(|| state.archived_bytes())
-        };
+        let on_pacemakers = |state: &State| state.buckets().current.is_none().then(|| state.archived_bytes());
         let Some(used) = self.context.read(on_pacemakers) else {
             return Ok(());
         };
@@ -185,15 +121,11 @@ impl BackupRunner {
     }
 
     pub(crate) fn archive(&self, (application, service): &ServiceKey) -> Archive {
-        let archive =
-            |state: &State| Some(state.backups_of(*application, service)?.archive.clone());
+        let archive = |state: &State| Some(state.backups_of(*application, service)?.archive.clone());
         self.context.read(archive).unwrap_or_default()
     }
 
-    pub(super) async fn wal_reader(
-        &self,
-        (application, service): &ServiceKey,
-    ) -> io::Result<WalReader> {
+    pub(super) async fn wal_reader(&self, (application, service): &ServiceKey) -> io::Result<WalReader> {
         let transfer = Transfer::new(*application, service, &self.context)?;
         transfer.wal_reader().await
     }
@@ -209,22 +141,14 @@ impl BackupRunner {
     }
 
     /// Stores bytes where backups are kept.
-    pub(super) async fn store_file(
-        &self,
-        key: &ServiceKey,
-        bytes: Content,
-        at: Timestamp,
-    ) -> io::Result<Backup> {
+    pub(super) async fn store_file(&self, key: &ServiceKey, bytes: Content, at: Timestamp) -> io::Result<Backup> {
         let due = DueBackup {
             application: key.0,
             service: key.1.clone(),
             order: BackupOrder::new(OrderKind::BackUp(Some(BackupReason::Recovery))),
         };
         let stored = self.store(&due, bytes).await?;
-        Ok(Backup {
-            restored_size: stored.restored_size,
-            ..Backup::new(at, stored.content, stored.location)
-        })
+        Ok(Backup { restored_size: stored.restored_size, ..Backup::new(at, stored.content, stored.location) })
     }
 
     /// Records a stored file that will not be used, so that it is deleted. No order has the number 0.
@@ -240,11 +164,7 @@ impl BackupRunner {
         self.note(Command::RecordBackup(command)).await;
     }
 
-    pub(super) async fn record_event(
-        &self,
-        key: &ServiceKey,
-        event: ArchiveEvent,
-    ) -> io::Result<()> {
+    pub(super) async fn record_event(&self, key: &ServiceKey, event: ArchiveEvent) -> io::Result<()> {
         self.propose(archive_command(key, event)).await
     }
 }

@@ -27,12 +27,8 @@ impl BackupRunner {
         };
         let mut chains = read_chains(&self.open(bucket)?, &self.context.sealer, &object).await?;
         self.context.read(|state| {
-            chains.retain(|chain| {
-                chain
-                    .files
-                    .iter()
-                    .all(|file| state.check_stored(&file.content, &file.place).is_ok())
-            });
+            chains
+                .retain(|chain| chain.files.iter().all(|file| state.check_stored(&file.content, &file.place).is_ok()));
         });
         if self.archive(key).is_behind(&chains) {
             self.record_event(key, ArchiveEvent::Found(chains)).await?;
@@ -41,30 +37,18 @@ impl BackupRunner {
     }
 
     /// Writes the index, unless the chains are those that were `written` last.
-    pub(super) async fn write_index(
-        &self,
-        key: &ServiceKey,
-        written: &mut Option<Vec<Chain>>,
-    ) -> io::Result<()> {
+    pub(super) async fn write_index(&self, key: &ServiceKey, written: &mut Option<Vec<Chain>>) -> io::Result<()> {
         let archive = self.archive(key);
-        let Some((number, object)) = self
-            .index_object(key)
-            .filter(|_| !archive.is_blank() && written.as_ref() != Some(&archive.chains))
+        let Some((number, object)) =
+            self.index_object(key).filter(|_| !archive.is_blank() && written.as_ref() != Some(&archive.chains))
         else {
             return Ok(());
         };
-        let location = BackupLocation::Bucket {
-            number,
-            key: object.clone(),
-        };
+        let location = BackupLocation::Bucket { number, key: object.clone() };
         if archive.index.as_ref() != Some(&location) {
-            self.record_event(key, ArchiveEvent::Indexed(location))
-                .await?;
+            self.record_event(key, ArchiveEvent::Indexed(location)).await?;
         }
-        let sealed = self
-            .context
-            .sealer
-            .seal(INDEX, &serde_json::to_string(&archive.chains)?);
+        let sealed = self.context.sealer.seal(INDEX, &serde_json::to_string(&archive.chains)?);
         self.open(number)?.put_text(&object, sealed.0).await?;
         *written = Some(archive.chains);
         Ok(())
@@ -76,27 +60,14 @@ impl BackupRunner {
 }
 
 /// The bucket and the name of an index. A new service with the same name has another server, and so another index.
-pub(in crate::data) fn index_object(
-    state: &State,
-    (application, service): &ServiceKey,
-) -> Option<(u32, String)> {
-    let server = state
-        .applications()
-        .get(application)?
-        .servers
-        .get(service)?;
+pub(in crate::data) fn index_object(state: &State, (application, service): &ServiceKey) -> Option<(u32, String)> {
+    let server = state.applications().get(application)?.servers.get(service)?;
     let bucket = state.buckets().current?;
-    state
-        .supports(Feature::ArchiveIndex)
-        .then(|| (bucket, format!("archives/{}/{server}", state.cluster_id())))
+    state.supports(Feature::ArchiveIndex).then(|| (bucket, format!("archives/{}/{server}", state.cluster_id())))
 }
 
 /// The chains that an index lists; none if it does not exist.
-pub(in crate::data) async fn read_chains(
-    store: &Store,
-    sealer: &Sealer,
-    object: &str,
-) -> io::Result<Vec<Chain>> {
+pub(in crate::data) async fn read_chains(store: &Store, sealer: &Sealer, object: &str) -> io::Result<Vec<Chain>> {
     let Some(sealed) = store.text(object).await? else {
         return Ok(Vec::new());
     };

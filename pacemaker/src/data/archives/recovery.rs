@@ -40,8 +40,7 @@ impl Duty for Recoveries {
     }
 
     async fn attempt(&self, (order, failures): &mut Self::Task) -> AttemptOutcome {
-        let is_aborted =
-            |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
+        let is_aborted = |state: &State| (!state.pending_recoveries().contains(order)).then_some(());
         let outcome = tokio::select! {
         biased;
         () = self.0.context.replica.wait_for(is_aborted) => return AttemptOutcome::Done,
@@ -68,11 +67,9 @@ impl Recoveries {
         let (runner, key) = (&self.0, (order.application, order.service.clone()));
         if runner.archive(&key).chain_to(order.to).is_none() {
             let archived = runner.archive_until(&key, order.to);
-            archived.await.map_err(|error| {
-                io::Error::other(format!(
-                    "could not archive the log up to that time: {error}"
-                ))
-            })?;
+            archived
+                .await
+                .map_err(|error| io::Error::other(format!("could not archive the log up to that time: {error}")))?;
         }
         let dump = runner.replay(order, failures as usize).await?;
         runner.store_file(&key, dump, order.to).await
@@ -81,27 +78,17 @@ impl Recoveries {
 
 impl BackupRunner {
     /// A dump of the database as it was at an archived time. Each earlier failure leads to another node.
-    pub(crate) async fn replay(
-        &self,
-        order: &OrderRecovery,
-        failures: usize,
-    ) -> io::Result<Content> {
+    pub(crate) async fn replay(&self, order: &OrderRecovery, failures: usize) -> io::Result<Content> {
         let chain = self.archive(&(order.application, order.service.clone())).chain_to(order.to).ok_or_else(|| {
-            io::Error::other(
-                "the archive ends before that time: `pm service show` lists the times that it has",
-            )
+            io::Error::other("the archive ends before that time: `pm service show` lists the times that it has")
         })?;
         let plan = |state: &State| plan(state, order, &chain, failures);
         let (others, task) = self.context.read(plan)?;
         let source = InputFailure::default();
-        let input = source
-            .watch(self.read_files(chain.files))
-            .scan((), |(), piece| std::future::ready(piece.ok()));
+        let input = source.watch(self.read_files(chain.files)).scan((), |(), piece| std::future::ready(piece.ok()));
         let task = self.one_offs.run_task_except(others, task, input).await;
         let dump = output(task.map_err(not_started)?, |_| ());
-        Ok(dump
-            .map(move |piece| source.explain("the archive", piece))
-            .boxed())
+        Ok(dump.map(move |piece| source.explain("the archive", piece)).boxed())
     }
 }
 
@@ -112,11 +99,10 @@ fn plan(
     chain: &Chain,
     failures: usize,
 ) -> io::Result<(Vec<NodeId>, DelegatedTask)> {
-    let (tools, capable) =
-        match state.postgres_toolchain(order.application, &order.service, chain.major) {
-            Some((tool, nodes)) => (vec![tool], nodes),
-            None => (Vec::new(), state.replay_nodes(order, chain.major)),
-        };
+    let (tools, capable) = match state.postgres_toolchain(order.application, &order.service, chain.major) {
+        Some((tool, nodes)) => (vec![tool], nodes),
+        None => (Vec::new(), state.replay_nodes(order, chain.major)),
+    };
     let chosen = capable.iter().cycle().nth(failures).ok_or_else(|| {
         io::Error::other(format!(
             "no available node has PostgreSQL {}, which the database used at that time: install it on one",
@@ -124,10 +110,7 @@ fn plan(
         ))
     })?;
     let deleted = || io::Error::other("the application was deleted");
-    let application = state
-        .applications()
-        .get(&order.application)
-        .ok_or_else(deleted)?;
+    let application = state.applications().get(&order.application).ok_or_else(deleted)?;
     let mut workspaces = state.workspaces().into_iter();
     let workspace = workspaces.find(|one| one.id == application.workspace);
     let (major, time) = (chain.major.to_string(), order.to.to_string());

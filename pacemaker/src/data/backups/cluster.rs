@@ -101,11 +101,7 @@ fn folder(cluster: &str) -> String {
 }
 
 fn archive_object(cluster: &str, at: Timestamp) -> String {
-    format!(
-        "{}/{}.tar",
-        folder(cluster),
-        at.to_string().replace(':', "-")
-    )
+    format!("{}/{}.tar", folder(cluster), at.to_string().replace(':', "-"))
 }
 
 fn package_object(cluster: &str, digest: &Digest) -> String {
@@ -114,7 +110,5 @@ fn package_object(cluster: &str, digest: &Digest) -> String {
 
 /// True for the name of an archive, as opposed to that of a package.
 fn is_archive(object: &str) -> bool {
-    object
-        .rsplit_once('.')
-        .is_some_and(|(_, ending)| ending == "tar")
+    object.rsplit_once('.').is_some_and(|(_, ending)| ending == "tar")
 }

@@ -28,11 +28,7 @@ const BACKUP_MAX_BYTES: u64 = 1 << 30;
 
 impl BackupRunner {
     /// Stores a backup in the cluster's bucket, or on the pacemakers.
-    pub(in crate::data) async fn store(
-        &self,
-        due: &DueBackup,
-        bytes: Content,
-    ) -> io::Result<StoredObject> {
+    pub(in crate::data) async fn store(&self, due: &DueBackup, bytes: Content) -> io::Result<StoredObject> {
         let (bytes, trailer) = Trailer::of(bytes);
         let stored = |content: PackageReference, location| StoredObject {
             reading: None,
@@ -53,15 +49,11 @@ impl BackupRunner {
             ))
         });
         let Some((number, bucket, cluster, names)) = current else {
-            return Ok(stored(
-                self.store_on_majority(due, bytes).await?,
-                BackupLocation::Pacemakers,
-            ));
+            return Ok(stored(self.store_on_majority(due, bytes).await?, BackupLocation::Pacemakers));
         };
         let store = Store::open(&bucket, &self.context.sealer, TOTAL_TIMEOUT)?;
         // Another leader may be working on the same order. `RecordBackup` finds the order in the name.
-        let random =
-            random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
+        let random = random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
         let (service, order) = (&due.service, due.order.order);
         let key = format!("{cluster}/{names}/{service}/{order}-{random}.gz");
         let content = store.write(&key, bytes).await?;
@@ -73,10 +65,7 @@ impl BackupRunner {
     }
 
     /// Reads a whole object to learn its size and digest, because it will become a backup.
-    pub(in crate::data) async fn adopt(
-        &self,
-        location: &BackupLocation,
-    ) -> io::Result<StoredObject> {
+    pub(in crate::data) async fn adopt(&self, location: &BackupLocation) -> io::Result<StoredObject> {
         let BackupLocation::Bucket { number, key } = location else {
             return Err(io::Error::other("it is not in a bucket"));
         };
@@ -129,14 +118,9 @@ impl BackupRunner {
     /// For a nightly backup, the space that all of them take on this disk, and may take.
     async fn nightly_budget(&self, due: &DueBackup) -> Option<(NightlyUsage, u64)> {
         let usage = |state: &State| state.nightly_usage(due.application, &due.service);
-        let usage = self
-            .context
-            .read(usage)
-            .filter(|_| due.order.is_scheduled_backup())?;
+        let usage = self.context.read(usage).filter(|_| due.order.is_scheduled_backup())?;
         let store = self.packages.store.clone();
-        let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes())
-            .await
-            .ok()??;
+        let free = pacemaker_raft::thread::spawn_blocking(move || store.free_bytes()).await.ok()??;
         Some((usage, usage.budget(free)))
     }
 
@@ -148,39 +132,26 @@ impl BackupRunner {
         };
         let surplus = |state: &State| state.surplus_backups(usage.total.saturating_sub(budget));
         for backup in self.context.read(surplus) {
-            let (application, service, number) =
-                (backup.application, &backup.service, backup.number);
+            let (application, service, number) = (backup.application, &backup.service, backup.number);
             tracing::warn!(%application, %service, number, "deleting a nightly backup early, because they take over a quarter of the free disk: {NO_SPACE}");
             self.note(Command::DeleteBackup(backup)).await;
         }
     }
 
     /// Stores the bytes on a majority of the pacemakers.
-    async fn store_on_majority(
-        &self,
-        due: &DueBackup,
-        bytes: Content,
-    ) -> io::Result<PackageReference> {
+    async fn store_on_majority(&self, due: &DueBackup, bytes: Content) -> io::Result<PackageReference> {
         let store = &self.packages.store;
-        let space = self
-            .nightly_budget(due)
-            .await
-            .map(|(usage, budget)| budget.saturating_sub(usage.reserved));
+        let space = self.nightly_budget(due).await.map(|(usage, budget)| budget.saturating_sub(usage.reserved));
         let space = space.filter(|space| *space < BACKUP_MAX_BYTES);
         let received = store.receive_unnamed::<io::Error>(space.unwrap_or(BACKUP_MAX_BYTES), bytes);
         let content = received.await.map_err(|error| match error {
             ReceiveError::Io(error) => error,
             ReceiveError::TooLong(most) => {
                 let limit = match space {
-                    Some(_) => {
-                        "but nightly backups may only use a quarter of a pacemaker's free disk"
-                    }
+                    Some(_) => "but nightly backups may only use a quarter of a pacemaker's free disk",
                     None => "which is the limit on pacemakers",
                 };
-                let reason = format!(
-                    "it has more than {} even when compressed, {limit}: {NO_SPACE}",
-                    ByteSize(most)
-                );
+                let reason = format!("it has more than {} even when compressed, {limit}: {NO_SPACE}", ByteSize(most));
                 io::Error::new(io::ErrorKind::StorageFull, reason)
             }
             error => io::Error::other(host::error_chain(&error)),
@@ -189,24 +160,17 @@ impl BackupRunner {
         let pushed = self.packages.pushes.to_majority(&content).await;
         pushed.map_err(|error| io::Error::other(error.to_string()))?;
         let package = content.clone();
-        self.propose(Command::CommitPackage(CommitPackage { package }))
-            .await?;
+        self.propose(Command::CommitPackage(CommitPackage { package })).await?;
         drop(guard);
         Ok(content)
     }
 }
 
 /// Reads a backup from where it is stored.
-pub(crate) async fn read(
-    context: &ClusterContext,
-    packages: &Packages,
-    backup: &Backup,
-) -> io::Result<Content> {
+pub(crate) async fn read(context: &ClusterContext, packages: &Packages, backup: &Backup) -> io::Result<Content> {
     match &backup.place {
         BackupLocation::Pacemakers => packages.bytes(&backup.content).await,
-        BackupLocation::Bucket { number, key } => {
-            open(context, *number)?.read(key, &backup.content).await
-        }
+        BackupLocation::Bucket { number, key } => open(context, *number)?.read(key, &backup.content).await,
         BackupLocation::Archive => Err(io::Error::other("the archive must be replayed first")),
         BackupLocation::Beside { .. } => {
             let reason = "it is next to the live data, and was never written to a file: restore it";
@@ -218,7 +182,6 @@ pub(crate) async fn read(
 fn open(context: &ClusterContext, bucket: u32) -> io::Result<Store> {
     let known = |state: &State| state.buckets().known.get(&bucket).cloned();
     let bucket = context.read(known);
-    let bucket =
-        bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
+    let bucket = bucket.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
     Store::open(&bucket, &context.sealer, TOTAL_TIMEOUT)
 }

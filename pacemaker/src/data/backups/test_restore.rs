@@ -63,11 +63,7 @@ impl Duty for TestRestores {
                 }
                 tracing::error!(%application, %service, backup = test.backup, reason, "could not restore a backup in a test");
             }
-            let command = RecordTestRestore {
-                application,
-                service,
-                test,
-            };
+            let command = RecordTestRestore { application, service, test };
             self.0.note(Command::RecordTestRestore(command)).await;
         }
         AttemptOutcome::RetryAfter(POLL_DELAY)
@@ -101,22 +97,12 @@ impl BackupRunner {
                 return None;
             }
             // The tests of backups report that. As a verdict, it would make restores prefer older data to the archive.
-            Err(error)
-                if error.kind() == io::ErrorKind::StorageFull
-                    && due.backup.place == BackupLocation::Archive =>
-            {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull && due.backup.place == BackupLocation::Archive => {
                 return None;
             }
             Err(error) => (None, Some(error.to_string())),
         };
-        Some(TestRestore {
-            backup: due.backup.number,
-            depth: due.depth,
-            at: replica.now(),
-            took,
-            contents,
-            failure,
-        })
+        Some(TestRestore { backup: due.backup.number, depth: due.depth, at: replica.now(), took, contents, failure })
     }
 
     /// False while hearts of an earlier release might get the task, or the test can wait for a busy machine.
@@ -144,17 +130,13 @@ impl BackupRunner {
         };
         let attempt = (&due, &mut Vec::new());
         if !transfer.has_client() {
-            return self
-                .load(attempt, transfer, &test.backup)
-                .await
-                .map(|()| None);
+            return self.load(attempt, transfer, &test.backup).await.map(|()| None);
         }
         let mut args = vec!["test"];
         match test.depth {
             TestDepth::Schema => args.push("--schema"),
             TestDepth::Full => {
-                self.check_capacity(&attempt, &test.backup, RestoreResource::DiskForTest)
-                    .await?;
+                self.check_capacity(&attempt, &test.backup, RestoreResource::DiskForTest).await?;
             }
         }
         if transfer.is_managed() {
@@ -163,17 +145,9 @@ impl BackupRunner {
         let output = if transfer.is_directory() {
             self.feed_backup(attempt, &args, &test.backup).await?
         } else {
-            let prepared = self
-                .prepare_database(&attempt, transfer, &test.backup)
-                .await?;
-            let (database, bytes) =
-                prepared.ok_or_else(|| io::Error::other("the server has no place for a test"))?;
-            self.feed(
-                attempt,
-                &[&args[..], &["--database", &database]].concat(),
-                bytes,
-            )
-            .await?
+            let prepared = self.prepare_database(&attempt, transfer, &test.backup).await?;
+            let (database, bytes) = prepared.ok_or_else(|| io::Error::other("the server has no place for a test"))?;
+            self.feed(attempt, &[&args[..], &["--database", &database]].concat(), bytes).await?
         };
         let output = String::from_utf8_lossy(&output);
         Ok(output.lines().next_back().map(str::to_owned))
@@ -182,8 +156,5 @@ impl BackupRunner {
 
 fn is_unreachable(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, Interrupted, NotConnected, TimedOut};
-    matches!(
-        error.kind(),
-        ConnectionRefused | Interrupted | NotConnected | TimedOut
-    )
+    matches!(error.kind(), ConnectionRefused | Interrupted | NotConnected | TimedOut)
 }

@@ -7,9 +7,7 @@ use std::time::Duration;
 use common::id::{ApplicationId, ServiceName};
 use futures_util::{StreamExt as _, stream};
 use pacemaker_core::State;
-use pacemaker_core::command::{
-    Command, ExpireFinalBackups, OrderBackup, RecordCleanup, RecordRemovedObjects,
-};
+use pacemaker_core::command::{Command, ExpireFinalBackups, OrderBackup, RecordCleanup, RecordRemovedObjects};
 use pacemaker_core::data::{BackupTask, DueBackup};
 use pacemaker_core::services::CleanupKind;
 
@@ -44,9 +42,7 @@ impl Duty for BackupSchedule {
     type Task = Round;
 
     fn due(&mut self, _: &State) -> Vec<(Round, Round)> {
-        [Round::Plans, Round::Objects]
-            .map(|round| (round, round))
-            .into()
+        [Round::Plans, Round::Objects].map(|round| (round, round)).into()
     }
 
     async fn attempt(&self, round: &mut Round) -> AttemptOutcome {
@@ -80,15 +76,12 @@ impl Duty for Discards {
     async fn attempt(&self, due: &mut DueBackup) -> AttemptOutcome {
         let (application, service) = (due.application, &due.service);
         let is_due = |state: &State| {
-            state
-                .backups_of(application, service)
-                .is_some_and(|one| one.discarded.contains(&due.order.order))
+            state.backups_of(application, service).is_some_and(|one| one.discarded.contains(&due.order.order))
         };
         if !self.0.context.read(is_due) {
             return AttemptOutcome::Done;
         }
-        if let Err(error) = with_permit(&self.0.permits.backups, self.0.delete_replaced(due)).await
-        {
+        if let Err(error) = with_permit(&self.0.permits.backups, self.0.delete_replaced(due)).await {
             tracing::info!(%application, %service, %error, "could not delete replaced data: trying again in a minute");
             return AttemptOutcome::RetryAfter(DISCARD_DELAY);
         }
@@ -111,14 +104,12 @@ impl BackupRunner {
             self.note(Command::DeleteBackup(expired)).await;
         }
         if replica.read(|state| state.has_expired_final_backups(now)) {
-            self.note(Command::ExpireFinalBackups(ExpireFinalBackups {}))
-                .await;
+            self.note(Command::ExpireFinalBackups(ExpireFinalBackups {})).await;
         }
         let utc_offset = jiff::Zoned::now().offset().seconds();
         let due = |state: &State| [state.due_backups(now), state.due_nightly(now, utc_offset)];
         for (application, service) in replica.read(due).concat() {
-            let command =
-                Command::OrderBackup(OrderBackup::new(application, service, BackupTask::Make));
+            let command = Command::OrderBackup(OrderBackup::new(application, service, BackupTask::Make));
             self.note(command).await;
         }
     }

@@ -36,11 +36,8 @@ impl Duty for DataDrains {
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Departure)> {
         let all = state.applications().values();
         let due = all.filter(|owner| state.drained_node_of(owner).is_some());
-        let departure = |application| Departure {
-            application,
-            not_before: Instant::now() + HEAD_START,
-            tried: Vec::new(),
-        };
+        let departure =
+            |application| Departure { application, not_before: Instant::now() + HEAD_START, tried: Vec::new() };
         due.map(|owner| (owner.id, departure(owner.id))).collect()
     }
 
@@ -70,11 +67,7 @@ impl DataDrains {
         departure.tried.retain(|(_, at)| at.elapsed() < RETRY_DELAY);
         let tried: Vec<NodeId> = departure.tried.iter().map(|(node, _)| *node).collect();
         let node = runner.node_for_files(application, &tried).await;
-        let Some(command) = node.and_then(|node| {
-            runner
-                .context
-                .read(|state| state.move_of(application, node))
-        }) else {
+        let Some(command) = node.and_then(|node| runner.context.read(|state| state.move_of(application, node))) else {
             return;
         };
         let node = command.node;

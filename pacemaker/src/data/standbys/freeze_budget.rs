@@ -36,8 +36,7 @@ mod tests {
         let mut budget = FreezeBudget::default();
         let short = Duration::from_millis(100);
 
-        let rests =
-            [FREEZE_LIMIT, FREEZE_LIMIT, short].map(|frozen| budget.spend(frozen, INTERVAL));
+        let rests = [FREEZE_LIMIT, FREEZE_LIMIT, short].map(|frozen| budget.spend(frozen, INTERVAL));
 
         assert_eq!(rests, [INTERVAL; 3]);
     }

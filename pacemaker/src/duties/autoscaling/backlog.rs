@@ -57,19 +57,11 @@ pub(super) async fn query(scaled: &ScaledType, waker: &Waker) -> Result<Option<u
 async fn get_number(url: String, host: &str) -> Result<u64, BacklogError> {
     let failed = |error: reqwest::Error| {
         tracing::debug!(host, %error, "could not ask for the number of waiting tasks");
-        error
-            .status()
-            .map_or(BacklogError::Connection, BacklogError::Status)
+        error.status().map_or(BacklogError::Connection, BacklogError::Status)
     };
     let client = Connections::plain().ok().ok_or(BacklogError::Connection)?;
-    let sent = client
-        .get(url)
-        .header(http::header::HOST, host)
-        .send()
-        .await;
-    let mut response = sent
-        .and_then(reqwest::Response::error_for_status)
-        .map_err(failed)?;
+    let sent = client.get(url).header(http::header::HOST, host).send().await;
+    let mut response = sent.and_then(reqwest::Response::error_for_status).map_err(failed)?;
     let mut body = Vec::new();
     while body.len() <= NUMBER_MAX_BYTES
         && let Some(chunk) = response.chunk().await.map_err(failed)?

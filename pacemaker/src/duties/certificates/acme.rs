@@ -9,8 +9,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use common::secret::Secret;
 use instant_acme::{
-    Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeType,
-    ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
+    Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeType, ExternalAccountKey,
+    Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem, RetryPolicy,
 };
 use pacemaker_core::records::certificates::Acme;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
@@ -43,9 +43,7 @@ pub(super) enum AcmeError {
     Signed(#[from] PemError),
     #[error("the cluster's account is damaged: create another with `pm domain cert authority`")]
     Account(#[from] serde_json::Error),
-    #[error(
-        "the customer's key is not valid base64url: set it again with `pm domain cert authority`"
-    )]
+    #[error("the customer's key is not valid base64url: set it again with `pm domain cert authority`")]
     CustomerKey,
 }
 
@@ -73,10 +71,7 @@ impl AcmeError {
         match self {
             Self::Reach(_) => true,
             // A proxy in front of it answers without JSON.
-            Self::Protocol(error) => matches!(
-                error,
-                instant_acme::Error::Other(_) | instant_acme::Error::Json(_)
-            ),
+            Self::Protocol(error) => matches!(error, instant_acme::Error::Other(_) | instant_acme::Error::Json(_)),
             Self::Refused(problem) => problem.status.is_some_and(|status| status >= 500),
             Self::NoChallenge(_)
             | Self::Dns(_)
@@ -104,10 +99,7 @@ fn describe_problem(problem: &Problem) -> String {
 }
 
 /// Creates an account. Returns it in the form that is sealed, and its thumbprint.
-pub(super) async fn create_account(
-    acme: &Acme,
-    eab_key: Option<&Secret>,
-) -> Result<(String, String), AcmeError> {
+pub(super) async fn create_account(acme: &Acme, eab_key: Option<&Secret>) -> Result<(String, String), AcmeError> {
     let mut external = None;
     if let (Some(known), Some(key)) = (&acme.customer, eab_key) {
         let key = read_eab_key(key.reveal()).ok_or(AcmeError::CustomerKey)?;
@@ -131,28 +123,20 @@ pub(super) async fn create_account(
 /// Opens the cluster's account.
 pub(super) async fn open_account(http: &Http, credentials: &Secret) -> Result<Account, AcmeError> {
     let credentials: AccountCredentials = serde_json::from_str(credentials.reveal())?;
-    Ok(Account::builder_with_http(Box::new(http.clone()))
-        .from_credentials(credentials)
-        .await?)
+    Ok(Account::builder_with_http(Box::new(http.clone())).from_credentials(credentials).await?)
 }
 
 /// The ID by which an authority knows the first certificate of a chain (RFC 9773).
 pub(super) fn certificate_id(chain: &str) -> Option<CertificateIdentifier<'static>> {
     let certificate = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
-    CertificateIdentifier::try_from(&certificate)
-        .ok()
-        .map(CertificateIdentifier::into_owned)
+    CertificateIdentifier::try_from(&certificate).ok().map(CertificateIdentifier::into_owned)
 }
 
 /// Orders a certificate. Naming the one that it replaces can exempt it from rate limits.
 async fn order(account: &Account, name: &str, replaces: Option<&str>) -> Result<Order, AcmeError> {
     let identifiers = [Identifier::Dns(name.to_owned())];
     if let Some(id) = replaces.and_then(certificate_id) {
-        match account
-            .new_order(&NewOrder::new(&identifiers).replaces(id))
-            .await
-            .map_err(AcmeError::from)
-        {
+        match account.new_order(&NewOrder::new(&identifiers).replaces(id)).await.map_err(AcmeError::from) {
             // The authority does not support it, or counts an earlier attempt as the replacement.
             Err(error) if !error.is_limit() => {
                 tracing::debug!(hostname = name, %error, "ordering without `replaces`");
@@ -213,8 +197,7 @@ async fn start_challenge(
         let mut challenge = challenge.ok_or(AcmeError::NoChallenge(location))?;
         if let Some(dns) = dns {
             let value = challenge.key_authorization().dns_value();
-            dns.add(record.insert(Record::challenge(domain, &value)))
-                .await?;
+            dns.add(record.insert(Record::challenge(domain, &value))).await?;
         }
         challenge.set_ready().await?;
     }

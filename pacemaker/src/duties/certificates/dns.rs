@@ -49,18 +49,12 @@ pub(crate) struct Record {
 impl Record {
     /// The record that proves the control of a domain.
     pub(super) fn challenge(domain: &str, value: &str) -> Self {
-        Self {
-            name: format!("_acme-challenge.{domain}"),
-            value: value.to_owned(),
-        }
+        Self { name: format!("_acme-challenge.{domain}"), value: value.to_owned() }
     }
 
     /// The record that leads a name to an address.
     pub(crate) fn address(name: &str, address: IpAddr) -> Self {
-        Self {
-            name: name.to_owned(),
-            value: address.to_string(),
-        }
+        Self { name: name.to_owned(), value: address.to_string() }
     }
 
     fn kind(&self) -> &'static str {
@@ -73,11 +67,7 @@ impl Record {
 
     /// The value as a zone file has it.
     fn content(&self) -> String {
-        if self.kind() == "TXT" {
-            format!("\"{}\"", self.value)
-        } else {
-            self.value.clone()
-        }
+        if self.kind() == "TXT" { format!("\"{}\"", self.value) } else { self.value.clone() }
     }
 }
 
@@ -178,22 +168,8 @@ impl Zone {
             DnsProvider::Cloudflare {} => cloudflare::change(self, change, record).await,
             DnsProvider::Hetzner {} => hetzner::change(self, change, record).await,
             DnsProvider::Route53 { key_id } => route53::change(self, key_id, change, record).await,
-            DnsProvider::Rfc2136 {
-                server,
-                key_id,
-                algorithm,
-            } => {
-                rfc2136::change(
-                    self,
-                    NameServer {
-                        server,
-                        key_id,
-                        algorithm,
-                    },
-                    change,
-                    record,
-                )
-                .await
+            DnsProvider::Rfc2136 { server, key_id, algorithm } => {
+                rfc2136::change(self, NameServer { server, key_id, algorithm }, change, record).await
             }
         };
         let provider = self.provider.name();
@@ -207,17 +183,9 @@ impl Zone {
     }
 
     /// Sends JSON with the secret as a bearer token. A response without JSON is `null`.
-    async fn request(
-        &self,
-        method: Method,
-        url: String,
-        body: Option<Value>,
-    ) -> io::Result<(StatusCode, Value)> {
+    async fn request(&self, method: Method, url: String, body: Option<Value>) -> io::Result<(StatusCode, Value)> {
         let response = node::retry::send(|| {
-            let request = self
-                .client
-                .request(method.clone(), &url)
-                .bearer_auth(self.secret.reveal());
+            let request = self.client.request(method.clone(), &url).bearer_auth(self.secret.reveal());
             match &body {
                 Some(body) => request.json(body),
                 None => request,

@@ -63,10 +63,7 @@ enum DnsStatus {
 
 impl From<String> for IssueFailure {
     fn from(cause: String) -> Self {
-        Self {
-            cause,
-            reason: Reason::Refusal,
-        }
+        Self { cause, reason: Reason::Refusal }
     }
 }
 
@@ -120,8 +117,7 @@ impl CertificateIssuer {
             let failure = state.certificates().failures.get(name);
             failure.map(|failure| failure.why.clone())
         });
-        let reason =
-            last_reason.unwrap_or_else(|| "the authority's rate limit was reached".to_owned());
+        let reason = last_reason.unwrap_or_else(|| "the authority's rate limit was reached".to_owned());
         self.record_failure(RecordCertificateFailure {
             name: name.to_owned(),
             why: reason,
@@ -142,14 +138,10 @@ impl CertificateIssuer {
         let (found, routers) = self.resolve(name, acme.port).await;
         let thumbprint = acme.account.as_ref().map(|account| &account.thumbprint);
         match &found.resolution {
-            Resolution::Here(known) if known.as_ref() != thumbprint => {
-                DnsStatus::Closed(ROUTERS_NOT_READY.to_owned())
-            }
+            Resolution::Here(known) if known.as_ref() != thumbprint => DnsStatus::Closed(ROUTERS_NOT_READY.to_owned()),
             Resolution::Here(_) => DnsStatus::Open,
             // A hook may only know the zone of a wildcard.
-            _ if let Ok(provider @ DnsEditor::Provider(_)) = editor => {
-                DnsStatus::Provable(provider)
-            }
+            _ if let Ok(provider @ DnsEditor::Provider(_)) = editor => DnsStatus::Provable(provider),
             Resolution::Unreachable => DnsStatus::Unreachable,
             Resolution::Unknown | Resolution::Elsewhere | Resolution::Cloudflare => {
                 let missing = found.missing(name, acme.port, &routers);
@@ -169,22 +161,13 @@ impl CertificateIssuer {
 
     /// Records why a hostname is waiting, but only once, because it is looked up again and again. The authority's
     /// pause continues.
-    pub(super) async fn record_lookup(
-        &self,
-        name: &str,
-        reason: String,
-        paused_until: Option<Timestamp>,
-    ) {
+    pub(super) async fn record_lookup(&self, name: &str, reason: String, paused_until: Option<Timestamp>) {
         let is_known = self.context.read(|state| {
             let failure = state.certificates().failures.get(name);
             failure.is_some_and(|failure| failure.why == reason)
         });
         if !is_known {
-            tracing::info!(
-                hostname = name,
-                reason,
-                "cannot get a certificate for a hostname yet"
-            );
+            tracing::info!(hostname = name, reason, "cannot get a certificate for a hostname yet");
             self.record_failure(RecordCertificateFailure {
                 name: name.to_owned(),
                 why: reason,
@@ -201,12 +184,10 @@ impl CertificateIssuer {
         let name = &due.name;
         let signed = match authority {
             Authority::Own(own) => self.sign(own, name),
-            Authority::Acme(acme) => {
-                match timeout(TIMEOUT, self.order_from_acme(acme, name, status)).await {
-                    Ok(signed) => signed,
-                    Err(_) => Err("the authority or the DNS took too long".to_owned().into()),
-                }
-            }
+            Authority::Acme(acme) => match timeout(TIMEOUT, self.order_from_acme(acme, name, status)).await {
+                Ok(signed) => signed,
+                Err(_) => Err("the authority or the DNS took too long".to_owned().into()),
+            },
         };
         let stored = match signed {
             Ok(signed) => self.store(authority, name, signed).await,
@@ -216,11 +197,7 @@ impl CertificateIssuer {
             self.limits.lock().clear();
             return;
         };
-        tracing::warn!(
-            hostname = name,
-            cause,
-            "could not get a certificate for a hostname"
-        );
+        tracing::warn!(hostname = name, cause, "could not get a certificate for a hostname");
         let now = wall_clock();
         let is_refusal = matches!(reason, Reason::Refusal);
         let delay = match reason {
@@ -230,11 +207,7 @@ impl CertificateIssuer {
                 delay_after(due.failures, ends.map(|ends| ends.since(now)))
             }
             Reason::Limit(delay) => {
-                self.limits.lock().record_refusal(
-                    &authority.name(),
-                    name,
-                    now.after(delay.min(limits::DELAY)),
-                );
+                self.limits.lock().record_refusal(&authority.name(), name, now.after(delay.min(limits::DELAY)));
                 delay
             }
             Reason::Away(delay) | Reason::Short(delay) => delay,
@@ -251,12 +224,7 @@ impl CertificateIssuer {
     }
 
     /// Records a certificate that an authority has signed.
-    async fn store(
-        &self,
-        authority: &Authority,
-        name: &str,
-        signed: Read,
-    ) -> Result<(), IssueFailure> {
+    async fn store(&self, authority: &Authority, name: &str, signed: Read) -> Result<(), IssueFailure> {
         let (from, until) = (signed.from, signed.until);
         tracing::info!(hostname = name, %until, "got a new certificate for a hostname");
         let certificate = seal_certificate(&self.context.sealer, signed, Some(authority.name()));
@@ -266,8 +234,7 @@ impl CertificateIssuer {
         stored.map_err(|rejection| IssueFailure::from(rejection.message))?;
         let now = wall_clock();
         let is_due_again = self.context.read(|state| {
-            state.certificates().authority.as_ref() == Some(authority)
-                && state.due_certificate(name, now).is_some()
+            state.certificates().authority.as_ref() == Some(authority) && state.due_certificate(name, now).is_some()
         });
         if is_due_again {
             let delay = Span(until.since(from).0 / 8);
@@ -292,28 +259,15 @@ impl CertificateIssuer {
 
     /// A client for the authority, and the credentials of the cluster's account there.
     pub(super) fn access(&self, acme: &Acme) -> Result<(Http, Secret), String> {
-        let account = acme
-            .account
-            .as_ref()
-            .ok_or("the cluster has no account at the authority")?;
+        let account = acme.account.as_ref().ok_or("the cluster has no account at the authority")?;
         let opened = self.context.sealer.open(ACCOUNT, &account.credentials.0);
         let credentials = Secret::new(opened.map_err(|error| error.to_string())?);
-        Ok((
-            Http::new(acme.roots.as_deref()).map_err(|error| error_chain(&error))?,
-            credentials,
-        ))
+        Ok((Http::new(acme.roots.as_deref()).map_err(|error| error_chain(&error))?, credentials))
     }
 
-    async fn order_from_acme(
-        &self,
-        acme: &Acme,
-        name: &str,
-        status: &DnsStatus,
-    ) -> Result<Read, IssueFailure> {
+    async fn order_from_acme(&self, acme: &Acme, name: &str, status: &DnsStatus) -> Result<Read, IssueFailure> {
         let (http, credentials) = self.access(acme)?;
-        let current = self
-            .context
-            .read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
+        let current = self.context.read(|state| Some(state.certificates().signed_for(name)?.chain.clone()));
         let dns = match status {
             DnsStatus::Provable(editor) => Some(editor),
             DnsStatus::Open | DnsStatus::Unreachable | DnsStatus::Closed(_) => None,
@@ -325,11 +279,7 @@ impl CertificateIssuer {
         let signed = signed.await;
         let delay = |default| http.retry_after().map_or(default, limits::clamp_delay);
         signed.map_err(|error| IssueFailure {
-            cause: if error.is_limit() {
-                limits::explain(name, error_chain(&error))
-            } else {
-                error_chain(&error)
-            },
+            cause: if error.is_limit() { limits::explain(name, error_chain(&error)) } else { error_chain(&error) },
             reason: match &error {
                 error if error.is_limit() => Reason::Limit(delay(limits::DELAY)),
                 error if error.is_unavailable() => Reason::Away(delay(OUTAGE_DELAY)),
@@ -354,9 +304,7 @@ impl CertificateIssuer {
         if !self.context.read(|state| state.supports(feature)) {
             failure.limited_at = None;
         }
-        let recorded = self
-            .propose(Command::RecordCertificateFailure(failure))
-            .await;
+        let recorded = self.propose(Command::RecordCertificateFailure(failure)).await;
         if let Err(rejection) = recorded {
             tracing::warn!(%rejection, "could not record why a hostname has no certificate");
         }
@@ -368,9 +316,7 @@ impl CertificateIssuer {
 fn delay_after(failures: u32, remaining: Option<Span>) -> Span {
     let index = usize::try_from(failures).unwrap_or(usize::MAX);
     let default = Span::seconds(60 * DELAYS[index.min(DELAYS.len() - 1)]);
-    remaining.map_or(default, |remaining| {
-        default.min(Span(remaining.0 / 8).max(DELAY_MIN))
-    })
+    remaining.map_or(default, |remaining| default.min(Span(remaining.0 / 8).max(DELAY_MIN)))
 }
 
 #[cfg(test)]
@@ -387,12 +333,7 @@ mod tests {
             now = now.after(delay_after(failures, None));
         }
 
-        let in_an_hour = |at: &Timestamp| {
-            attempts
-                .iter()
-                .filter(|one| one.since(*at) < hour && *one >= at)
-                .count()
-        };
+        let in_an_hour = |at: &Timestamp| attempts.iter().filter(|one| one.since(*at) < hour && *one >= at).count();
         // Let's Encrypt allows five failures of a name per hour.
         assert!(attempts.iter().all(|at| in_an_hour(at) < 5), "{attempts:?}");
         assert!(attempts.len() < 20, "{attempts:?}");

@@ -36,10 +36,7 @@ impl Http {
                 builder.tls_certs_only(roots)
             }
         };
-        Ok(Self {
-            client: builder.build()?,
-            retry_after: Arc::default(),
-        })
+        Ok(Self { client: builder.build()?, retry_after: Arc::default() })
     }
 
     /// The pause that the authority asked for with its last response.
@@ -54,20 +51,13 @@ impl HttpClient for Http {
     fn request(&self, request: Request<BodyWrapper<Bytes>>) -> AcmeResponse {
         let request = request.map(Body::wrap);
         let request = reqwest::Request::try_from(request);
-        let Self {
-            client,
-            retry_after,
-        } = self.clone();
+        let Self { client, retry_after } = self.clone();
         Box::pin(async move {
             let failed = |error: reqwest::Error| Error::Other(Box::new(error));
             let answer = client.execute(request.map_err(failed)?).await;
             let answer: Response<Body> = answer.map_err(failed)?.into();
-            let header = answer
-                .headers()
-                .get(RETRY_AFTER)
-                .filter(|_| !answer.status().is_success());
-            *retry_after.lock() =
-                header.and_then(|header| parse_retry_after(header.to_str().ok()?, wall_clock()));
+            let header = answer.headers().get(RETRY_AFTER).filter(|_| !answer.status().is_success());
+            *retry_after.lock() = header.and_then(|header| parse_retry_after(header.to_str().ok()?, wall_clock()));
             Ok(answer.into())
         })
     }
@@ -88,12 +78,9 @@ mod tests {
 
     #[test]
     fn retry_after_is_seconds_or_a_date() {
-        let delays = ["120", "Thu, 01 Jan 1970 00:03:00 GMT", "soon"]
-            .map(|text| parse_retry_after(text, Timestamp(60_000)));
+        let delays =
+            ["120", "Thu, 01 Jan 1970 00:03:00 GMT", "soon"].map(|text| parse_retry_after(text, Timestamp(60_000)));
 
-        assert_eq!(
-            delays,
-            [Some(Span::seconds(120)), Some(Span::seconds(120)), None]
-        );
+        assert_eq!(delays, [Some(Span::seconds(120)), Some(Span::seconds(120)), None]);
     }
 }

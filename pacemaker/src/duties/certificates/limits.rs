@@ -31,10 +31,7 @@ impl Limits {
     /// Records that the authority reported a rate limit for a hostname, which lasts `until` then.
     pub(super) fn record_refusal(&mut self, authority: &str, name: &str, until: Timestamp) {
         if self.authority != authority {
-            *self = Self {
-                authority: authority.to_owned(),
-                ..Self::default()
-            };
+            *self = Self { authority: authority.to_owned(), ..Self::default() };
         }
         self.domains.insert(domain(name).to_owned());
         if self.domains.len() >= DOMAINS {
@@ -83,11 +80,7 @@ mod tests {
 
     #[test]
     fn rate_limit_under_a_shared_domain_offers_another_hostname() {
-        let names = [
-            "web.203-0-113-7.sslip.io",
-            "203-0-113-7.nip.io",
-            "turnip.io",
-        ];
+        let names = ["web.203-0-113-7.sslip.io", "203-0-113-7.nip.io", "turnip.io"];
 
         let [sslip, nip, own] = names.map(|name| explain(name, "too many".to_owned()));
 

@@ -42,9 +42,7 @@ pub(crate) struct LookupResult {
 
 /// Looks a hostname up, and asks what answers there. For a wildcard, it tries one of the names that it covers.
 pub(crate) async fn resolve(name: &str, port: u16, cluster: &str) -> LookupResult {
-    let host = name
-        .strip_prefix("*.")
-        .map(|parent| format!("any.{parent}"));
+    let host = name.strip_prefix("*.").map(|parent| format!("any.{parent}"));
     let host = host.as_deref().unwrap_or(name);
     let resolved = tokio::time::timeout(TIMEOUT, tokio::net::lookup_host((host, port))).await;
     let addresses: BTreeSet<IpAddr> = match resolved {
@@ -53,14 +51,9 @@ pub(crate) async fn resolve(name: &str, port: u16, cluster: &str) -> LookupResul
     };
     let resolution = match addresses.is_empty() {
         true => Resolution::Unknown,
-        false => probe(host, port, cluster)
-            .await
-            .unwrap_or(Resolution::Unreachable),
+        false => probe(host, port, cluster).await.unwrap_or(Resolution::Unreachable),
     };
-    LookupResult {
-        addresses: addresses.into_iter().collect(),
-        resolution,
-    }
+    LookupResult { addresses: addresses.into_iter().collect(), resolution }
 }
 
 async fn probe(host: &str, port: u16, cluster: &str) -> io::Result<Resolution> {
@@ -102,15 +95,10 @@ impl LookupResult {
     /// What is missing for the hostname to lead to a router; none if it does.
     pub(crate) fn missing(&self, name: &str, port: u16, routers: &[IpAddr]) -> Option<String> {
         let addresses = network::list(&self.addresses);
-        let record = format!(
-            "a DNS record that leads `{name}` to a router: {}",
-            network::list(routers)
-        );
+        let record = format!("a DNS record that leads `{name}` to a router: {}", network::list(routers));
         match &self.resolution {
             Resolution::Here(_) => None,
-            Resolution::Unknown => Some(format!(
-                "`{name}` does not exist in the DNS: it needs {record}"
-            )),
+            Resolution::Unknown => Some(format!("`{name}` does not exist in the DNS: it needs {record}")),
             Resolution::Elsewhere => Some(format!(
                 "`{name}` leads to {addresses}, where no router of this cluster answers on port {port}: it needs {record}"
             )),
@@ -145,9 +133,6 @@ mod tests {
         let (found, ()) = tokio::join!(resolve("127.0.0.1", port, "c1"), proxy);
 
         let missing = found.missing("shop.example.test", port, &[]).unwrap();
-        assert!(
-            missing.contains("behind Cloudflare") && missing.contains("`pm domain cert dns"),
-            "{missing}"
-        );
+        assert!(missing.contains("behind Cloudflare") && missing.contains("`pm domain cert dns"), "{missing}");
     }
 }

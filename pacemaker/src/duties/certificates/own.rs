@@ -7,8 +7,8 @@ use std::time::Duration;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    date_time_ymd,
 };
 
 use super::pem::Read;
@@ -42,11 +42,7 @@ pub(crate) fn sign(
     let issuer = Issuer::from_ca_cert_pem(authority, KeyPair::from_pem(authority_key)?)?;
     let key = KeyPair::generate()?;
     let mut parameters = CertificateParams::new(names.iter().cloned().collect::<Vec<_>>())?;
-    let CertificateParams {
-        not_before,
-        not_after,
-        ..
-    } = base_params(now, LIFETIME);
+    let CertificateParams { not_before, not_after, .. } = base_params(now, LIFETIME);
     (parameters.not_before, parameters.not_after) = (not_before, not_after);
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     parameters.is_ca = IsCa::ExplicitNoCa;

@@ -59,10 +59,9 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
     }
     let (chain, key) = (&normalize(chain), &normalize(key));
     let key = read_key(key).or_else(|error| read_key(chain).map_err(|_| error))?;
-    let certificates: Vec<CertificateDer<'static>> =
-        CertificateDer::pem_slice_iter(chain.as_bytes())
-            .collect::<Result<_, _>>()
-            .map_err(|_| PemError::NoCertificate)?;
+    let certificates: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(chain.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|_| PemError::NoCertificate)?;
     if certificates.is_empty() {
         return Err(PemError::NoCertificate);
     }
@@ -74,10 +73,7 @@ pub(crate) fn read(chain: &str, key: &str) -> Result<Read, PemError> {
         let one = CertifiedKey::new(vec![(*certificate).clone()], signer.clone());
         one.keys_match().is_ok()
     };
-    let leaf = certificates
-        .iter()
-        .find(matches_key)
-        .ok_or(PemError::OtherKey)?;
+    let leaf = certificates.iter().find(matches_key).ok_or(PemError::OtherKey)?;
     let parsed = parse(leaf)?;
     let names = names(&parsed);
     if names.is_empty() {
@@ -109,16 +105,12 @@ fn read_key(text: &str) -> Result<PrivateKeyDer<'static>, PemError> {
 
 fn parse<'one>(certificate: &'one CertificateDer<'_>) -> Result<X509Certificate<'one>, PemError> {
     let parsed = X509Certificate::from_der(certificate);
-    parsed
-        .map(|(_, parsed)| parsed)
-        .map_err(|_| PemError::Damaged)
+    parsed.map(|(_, parsed)| parsed).map_err(|_| PemError::Damaged)
 }
 
 fn names(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
     let names = certificate.subject_alternative_name().ok().flatten();
-    let names = names
-        .into_iter()
-        .flat_map(|names| &names.value.general_names);
+    let names = names.into_iter().flat_map(|names| &names.value.general_names);
     let hostnames = names.filter_map(|name| match name {
         GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
         _ => None,
@@ -128,17 +120,13 @@ fn names(certificate: &X509Certificate<'_>) -> BTreeSet<String> {
 
 /// The key's own certificate, followed by that of its issuer, and so on. The root is left out, because every client
 /// has it.
-fn ordered_chain(
-    leaf: &CertificateDer<'_>,
-    all: &[CertificateDer<'static>],
-) -> Result<String, PemError> {
+fn ordered_chain(leaf: &CertificateDer<'_>, all: &[CertificateDer<'static>]) -> Result<String, PemError> {
     let mut text = certificate_pem(leaf);
     let mut last = parse(leaf)?;
     for _ in 0..all.len() {
         let mut others = all.iter().filter_map(|one| Some((one, parse(one).ok()?)));
-        let issuer = others.find(|(_, one)| {
-            one.subject() == last.issuer() && one.subject() != one.issuer() && *one != last
-        });
+        let issuer =
+            others.find(|(_, one)| one.subject() == last.issuer() && one.subject() != one.issuer() && *one != last);
         let Some((issuer, parsed)) = issuer else {
             break;
         };
@@ -187,8 +175,7 @@ mod tests {
         let signed = own::sign(&root, root_key.reveal(), &names, Timestamp(0)).unwrap();
         let key = signed.key.reveal();
         let leaf = &signed.chain;
-        let windows =
-            |text: &str| format!("\u{feff}Bag Attributes\r\n{}", text.replace('\n', "\r\n"));
+        let windows = |text: &str| format!("\u{feff}Bag Attributes\r\n{}", text.replace('\n', "\r\n"));
 
         let marked = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n  "));
 

@@ -36,53 +36,33 @@ impl Duty for RenewalInformation {
         let Some(Authority::Acme(acme)) = &certificates.authority else {
             return Vec::new();
         };
-        let issued = certificates
-            .known
-            .values()
-            .filter(|one| one.signer.as_ref() == Some(&acme.directory));
-        issued
-            .filter_map(|one| one.names.first())
-            .map(|name| (name.clone(), name.clone()))
-            .collect()
+        let issued = certificates.known.values().filter(|one| one.signer.as_ref() == Some(&acme.directory));
+        issued.filter_map(|one| one.names.first()).map(|name| (name.clone(), name.clone())).collect()
     }
 
     async fn attempt(&self, name: &mut String) -> AttemptOutcome {
         let found = self.0.context.read(|state| {
             let certificates = state.certificates();
-            certificates
-                .authority
-                .clone()
-                .zip(certificates.signed_for(name).cloned())
+            certificates.authority.clone().zip(certificates.signed_for(name).cloned())
         });
         let Some((Authority::Acme(acme), certificate)) = found else {
             return AttemptOutcome::Done;
         };
         let _permit = self.0.permits.acquire().await;
-        let delay = self
-            .check(&acme, name, &certificate)
-            .await
-            .unwrap_or_else(|reason| {
-                tracing::debug!(hostname = name, reason, "could not get renewal information");
-                RETRY_DELAY
-            });
+        let delay = self.check(&acme, name, &certificate).await.unwrap_or_else(|reason| {
+            tracing::debug!(hostname = name, reason, "could not get renewal information");
+            RETRY_DELAY
+        });
         AttemptOutcome::RetryAfter(delay.duration())
     }
 }
 
 impl RenewalInformation {
     /// Makes a certificate due if the window that its authority suggests has begun. Returns the next pause.
-    async fn check(
-        &self,
-        acme: &Acme,
-        name: &str,
-        certificate: &KnownCertificate,
-    ) -> Result<Span, String> {
+    async fn check(&self, acme: &Acme, name: &str, certificate: &KnownCertificate) -> Result<Span, String> {
         let (http, credentials) = self.0.access(acme)?;
-        let id = acme::certificate_id(&certificate.chain)
-            .ok_or("the certificate does not name its issuer's key")?;
-        let account = acme::open_account(&http, &credentials)
-            .await
-            .map_err(|error| error_chain(&error))?;
+        let id = acme::certificate_id(&certificate.chain).ok_or("the certificate does not name its issuer's key")?;
+        let account = acme::open_account(&http, &credentials).await.map_err(|error| error_chain(&error))?;
         let (information, retry_after) = match account.renewal_info(&id).await {
             Err(instant_acme::Error::Unsupported(_)) => return Ok(INTERVAL),
             answer => answer.map_err(|error| error_chain(&error))?,
@@ -90,28 +70,11 @@ impl RenewalInformation {
         let start = u64::try_from(information.suggested_window.start.unix_timestamp()).unwrap_or(0);
         let remaining = Timestamp(start.saturating_mul(1000)).since(wall_clock());
         if remaining > Span(0) {
-            return Ok(limits::clamp_delay(
-                Span::seconds(retry_after.as_secs())
-                    .min(remaining)
-                    .min(INTERVAL),
-            ));
+            return Ok(limits::clamp_delay(Span::seconds(retry_after.as_secs()).min(remaining).min(INTERVAL)));
         }
-        tracing::info!(
-            hostname = name,
-            "renewing a certificate at the request of its authority"
-        );
-        let command = Command::RenewEarly(RenewEarly {
-            name: name.to_owned(),
-            until: certificate.until,
-        });
-        let proposed = self
-            .0
-            .proposer
-            .propose(command)
-            .await
-            .map_err(|error| error_chain(&error))?;
-        proposed
-            .map(|_| INTERVAL)
-            .map_err(|rejection| rejection.message)
+        tracing::info!(hostname = name, "renewing a certificate at the request of its authority");
+        let command = Command::RenewEarly(RenewEarly { name: name.to_owned(), until: certificate.until });
+        let proposed = self.0.proposer.propose(command).await.map_err(|error| error_chain(&error))?;
+        proposed.map(|_| INTERVAL).map_err(|rejection| rejection.message)
     }
 }

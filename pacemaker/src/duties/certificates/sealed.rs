@@ -15,11 +15,7 @@ pub(super) const KEY: &str = "PM_CERTIFICATE";
 const EAB_KEY: &str = "PM_ACME_CUSTOMER";
 
 /// A certificate for the state. If there is no signer, it comes from an administrator.
-pub(crate) fn seal_certificate(
-    sealer: &Sealer,
-    read: Read,
-    signer: Option<String>,
-) -> KnownCertificate {
+pub(crate) fn seal_certificate(sealer: &Sealer, read: Read, signer: Option<String>) -> KnownCertificate {
     KnownCertificate {
         names: read.names,
         chain: read.chain,
@@ -46,10 +42,7 @@ pub(crate) fn seal_eab_key(sealer: &Sealer, key: &Secret) -> Sealed {
 }
 
 /// Opens the key with which the authority identifies its customer.
-pub(super) fn open_eab_key(
-    sealer: &Sealer,
-    external: &ExternalAccount,
-) -> Result<Secret, OpenError> {
+pub(super) fn open_eab_key(sealer: &Sealer, external: &ExternalAccount) -> Result<Secret, OpenError> {
     sealer.open(EAB_KEY, &external.key.0).map(Secret::new)
 }
 
@@ -61,11 +54,7 @@ pub(crate) fn for_routers(state: &State, sealer: &Sealer) -> Certificates {
         Some(Authority::Own(_)) | None => None,
     };
     let open = |(names, one): (_, &KnownCertificate)| match sealer.open(KEY, &one.key.0) {
-        Ok(key) => Some(Certificate {
-            names,
-            chain: one.chain.clone(),
-            key: Secret::new(key),
-        }),
+        Ok(key) => Some(Certificate { names, chain: one.chain.clone(), key: Secret::new(key) }),
         Err(error) => {
             tracing::error!(names = ?one.names, %error, "could not open the key of a certificate: routers do not get it");
             None

@@ -35,8 +35,7 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 /// The timeout for the last instance or node, whose machine may only be busy.
 pub(super) const LAST_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The result of an attempt that was too late, or belonged to another pacemaker, before its first byte.
-pub(super) const NOT_SENT: &str =
-    "not sent: the pacemaker was stopped or deposed after it had recorded the run";
+pub(super) const NOT_SENT: &str = "not sent: the pacemaker was stopped or deposed after it had recorded the run";
 /// The most redirects in one attempt: some add a slash to a path, or look up a session.
 const REDIRECTS_MAX: usize = 5;
 
@@ -94,9 +93,7 @@ impl Interruption {
         match self {
             Self::Replaced => "dropped: the next run replaced it before it had ended",
             Self::Superseded => "dropped: it was considered lost, and the run continued without it",
-            Self::Shutdown => {
-                "the result is unknown: the pacemaker that sent the request was stopped"
-            }
+            Self::Shutdown => "the result is unknown: the pacemaker that sent the request was stopped",
         }
     }
 }
@@ -128,23 +125,10 @@ pub(super) type Verdict = (CronResult, String);
 
 impl Caller {
     /// Runs the attempt until it ends, its timeout expires, or `stop` arrives.
-    pub(super) async fn run_attempt(
-        &self,
-        attempt: Attempt,
-        stop: oneshot::Receiver<Stop>,
-    ) -> AttemptResult {
-        let CronCall {
-            run,
-            attempt: number,
-            timeout,
-            ..
-        } = attempt.call;
+    pub(super) async fn run_attempt(&self, attempt: Attempt, stop: oneshot::Receiver<Stop>) -> AttemptResult {
+        let CronCall { run, attempt: number, timeout, .. } = attempt.call;
         let is_command = attempt.call.command.is_some();
-        let mut seen = AttemptProgress {
-            instance: None,
-            status: None,
-            log: self.logs.begin(run).await,
-        };
+        let mut seen = AttemptProgress { instance: None, status: None, log: self.logs.begin(run).await };
         let limit = attempt.recorded.time_left(timeout);
         let performing = async {
             if limit.is_zero() {
@@ -182,22 +166,11 @@ impl Caller {
         let line = format!("\n[attempt {number} of run {run}: {message}]");
         seen.log.line(line.as_bytes()).await;
         seen.log.finish().await;
-        AttemptResult {
-            result,
-            message,
-            instance: seen.instance,
-            status: seen.status,
-            stopped,
-        }
+        AttemptResult { result, message, instance: seen.instance, status: seen.status, stopped }
     }
 
     async fn perform(&self, attempt: Attempt, seen: &mut AttemptProgress) -> Verdict {
-        let Attempt {
-            call,
-            targets,
-            may_send,
-            ..
-        } = attempt;
+        let Attempt { call, targets, may_send, .. } = attempt;
         let connecting = self.connect(call.run, &targets, seen);
         let (target, _guard, stream) = match connecting.await {
             Ok(connected) => connected,
@@ -228,8 +201,7 @@ impl Caller {
                 None => match self.dial(target.address, LAST_CONNECT_TIMEOUT).await {
                     Ok(stream) => stream,
                     Err(error) => {
-                        let message =
-                            format!("could not reach the instance again after a redirect: {error}");
+                        let message = format!("could not reach the instance again after a redirect: {error}");
                         return (CronResult::Failed, message);
                     }
                 },
@@ -241,20 +213,13 @@ impl Caller {
             self.crash.at(CrashPoint::AfterCronAnswer);
             seen.status = Some(answered.status.as_u16());
             let address = target.address.to_string();
-            let previous = PreviousRequest {
-                method: &next.method,
-                uri: &next.uri,
-                host: &origin.host,
-                address: &address,
-            };
+            let previous =
+                PreviousRequest { method: &next.method, uri: &next.uri, host: &origin.host, address: &address };
             match redirect::next(&previous, answered.status, &answered.headers) {
                 Ok(None) => return classify(&answered),
                 Ok(Some(further)) => next = further,
                 Err(message) => {
-                    return (
-                        CronResult::Failed,
-                        format!("{}: {message}", answered.status),
-                    );
+                    return (CronResult::Failed, format!("{}: {message}", answered.status));
                 }
             }
         }
@@ -296,11 +261,7 @@ impl Caller {
         while let Some((target, guard)) = self.balancer.pick(run, targets, &tried) {
             self.wake(target).await;
             seen.instance = Some(target.instance);
-            let limit = if tried.len() + 1 < targets.len() {
-                CONNECT_TIMEOUT
-            } else {
-                LAST_CONNECT_TIMEOUT
-            };
+            let limit = if tried.len() + 1 < targets.len() { CONNECT_TIMEOUT } else { LAST_CONNECT_TIMEOUT };
             match self.dial(target.address, limit).await {
                 Ok(stream) => return Ok((target, guard, stream)),
                 Err(error) => {
@@ -331,10 +292,7 @@ fn prepare(call: &CronCall) -> (Origin, NextRequest) {
         credentials: call.credentials.clone(),
         key: call.key.clone(),
     };
-    let next = NextRequest {
-        method: method_of(call.method),
-        uri: call.uri.clone(),
-    };
+    let next = NextRequest { method: method_of(call.method), uri: call.uri.clone() };
     (origin, next)
 }
 
@@ -352,15 +310,12 @@ fn method_of(method: CronMethod) -> Method {
 fn classify(answered: &CompleteResponse) -> Verdict {
     let status = answered.status;
     match (&answered.body, status.is_success()) {
-        (BodyEnd::BrokenOff(length), _) => (
-            CronResult::Failed,
-            format!("{status}, but the answer broke off after {length} bytes of its body"),
-        ),
+        (BodyEnd::BrokenOff(length), _) => {
+            (CronResult::Failed, format!("{status}, but the answer broke off after {length} bytes of its body"))
+        }
         (BodyEnd::TooLong, true) => (
             CronResult::Succeeded,
-            format!(
-                "{status}; its body has more than {BODY_READ_BYTES} bytes, and the rest was not read"
-            ),
+            format!("{status}; its body has more than {BODY_READ_BYTES} bytes, and the rest was not read"),
         ),
         (BodyEnd::Complete, true) => (CronResult::Succeeded, status.to_string()),
         (BodyEnd::Complete | BodyEnd::TooLong, false) => (CronResult::Failed, status.to_string()),

@@ -35,10 +35,7 @@ impl Balancer {
             .filter(|target| !tried.contains(&target.instance))
             .min_by_key(|target| calls.get(&target.instance).copied().unwrap_or_default())?;
         *calls.entry(target.instance).or_default() += 1;
-        let guard = CallGuard {
-            balancer: self.clone(),
-            instance: target.instance,
-        };
+        let guard = CallGuard { balancer: self.clone(), instance: target.instance };
         Some((target, guard))
     }
 
@@ -80,10 +77,7 @@ mod tests {
         let first = pick(3, &[]);
         assert_eq!(number(pick(3, &[])), Some(2), "1 is busy");
         assert_eq!(number(first), Some(1));
-        assert_eq!(
-            [3, 4, 5].map(|run| number(pick(run, &[]))),
-            [1, 2, 3].map(Some)
-        );
+        assert_eq!([3, 4, 5].map(|run| number(pick(run, &[]))), [1, 2, 3].map(Some));
         assert_eq!(number(pick(3, &[1, 2])), Some(3));
         assert_eq!(number(pick(3, &[1, 2, 3])), None);
     }

@@ -21,9 +21,7 @@ use reqwest::Body;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::{
-    Attempt, AttemptProgress, CONNECT_TIMEOUT, Caller, LAST_CONNECT_TIMEOUT, NOT_SENT, Verdict,
-};
+use super::attempt::{Attempt, AttemptProgress, CONNECT_TIMEOUT, Caller, LAST_CONNECT_TIMEOUT, NOT_SENT, Verdict};
 use crate::crash_point::CrashPoint;
 use crate::nodes::one_off::{CommandOutput, OneOffError, start_frame};
 use crate::storage::blobs::{BODY_KEPT_BYTES, LogWriter};
@@ -45,28 +43,16 @@ enum StartFailure {
 
 impl Caller {
     /// Runs the command, which is stopped when this is dropped.
-    pub(super) async fn run_command(
-        &self,
-        command: &str,
-        attempt: Attempt,
-        seen: &mut AttemptProgress,
-    ) -> Verdict {
+    pub(super) async fn run_command(&self, command: &str, attempt: Attempt, seen: &mut AttemptProgress) -> Verdict {
         let text = match launch::arguments(command, None) {
             Ok(text) => text,
             Err(error) => return (CronResult::Failed, error.to_string()),
         };
         let Attempt { call, may_send, .. } = attempt;
-        let mut start = CommandStart {
-            may_send,
-            is_sent: false,
-            finished: CancellationToken::new(),
-        };
+        let mut start = CommandStart { may_send, is_sent: false, finished: CancellationToken::new() };
         let _finish_guard = start.finished.clone().drop_guard();
         let instance_type = Some(&call.cron.instance_type);
-        let choose = |tried: &[NodeId]| {
-            self.one_offs
-                .prepare((call.application, None), instance_type, tried)
-        };
+        let choose = |tried: &[NodeId]| self.one_offs.prepare((call.application, None), instance_type, tried);
         let mut tried = Vec::new();
         let mut refusal = None;
         loop {
@@ -87,11 +73,7 @@ impl Caller {
                 is_delegated: false,
             };
             tried.push(node);
-            let limit = if choose(&tried).is_ok() {
-                CONNECT_TIMEOUT
-            } else {
-                LAST_CONNECT_TIMEOUT
-            };
+            let limit = if choose(&tried).is_ok() { CONNECT_TIMEOUT } else { LAST_CONNECT_TIMEOUT };
             match self.begin(node, &run, limit, &mut start).await {
                 Ok(answer) => {
                     let line = format!("> {command}\n");
@@ -122,11 +104,7 @@ impl Caller {
         limit: Duration,
         start: &mut CommandStart,
     ) -> Result<CommandOutput, StartFailure> {
-        let first = [
-            start_frame(run).map_err(StartFailure::Node)?,
-            frame(FrameKind::InputEnd, &[]),
-        ]
-        .concat();
+        let first = [start_frame(run).map_err(StartFailure::Node)?, frame(FrameKind::InputEnd, &[])].concat();
         let (report_ready, ready) = oneshot::channel();
         let (release, released) = oneshot::channel();
         let held_back = stream::once(async move {
@@ -134,12 +112,7 @@ impl Caller {
             released.await.map_err(io::Error::other)
         });
         let input = Body::wrap_stream(held_back.chain(until(start.finished.clone())));
-        let request = async {
-            self.one_offs
-                .start(node, input)
-                .await
-                .map_err(StartFailure::Node)
-        };
+        let request = async { self.one_offs.start(node, input).await.map_err(StartFailure::Node) };
         let gate = async {
             match tokio::time::timeout(limit, ready).await {
                 Ok(Ok(())) => {}
@@ -191,9 +164,7 @@ async fn follow(mut chunks: CommandOutput, log: &mut LogWriter) -> Verdict {
                 }
                 FrameKind::End => {
                     if length > BODY_KEPT_BYTES {
-                        let line = format!(
-                            "\n[{length} bytes were written; the first {BODY_KEPT_BYTES} are kept]"
-                        );
+                        let line = format!("\n[{length} bytes were written; the first {BODY_KEPT_BYTES} are kept]");
                         log.line(line.as_bytes()).await;
                     }
                     return classify(serde_json::from_slice(&content).ok());
@@ -209,16 +180,11 @@ async fn follow(mut chunks: CommandOutput, log: &mut LogWriter) -> Verdict {
 fn classify(end: Option<RunEnd>) -> Verdict {
     match end {
         Some(RunEnd { code: Some(0), .. }) => (CronResult::Succeeded, "exit code 0".to_owned()),
-        Some(RunEnd {
-            code: Some(code), ..
-        }) => (CronResult::Failed, format!("exit code {code}")),
+        Some(RunEnd { code: Some(code), .. }) => (CronResult::Failed, format!("exit code {code}")),
         Some(RunEnd { message, .. }) => {
             let words = message.unwrap_or_else(|| "it did not start".to_owned());
             (CronResult::Failed, words)
         }
-        None => (
-            CronResult::Failed,
-            "the node did not report how it ended".to_owned(),
-        ),
+        None => (CronResult::Failed, "the node did not report how it ended".to_owned()),
     }
 }

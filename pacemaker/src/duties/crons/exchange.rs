@@ -81,19 +81,12 @@ pub(super) async fn exchange(
         pending::<Infallible>().await
     };
     let answered = async {
-        let response = sender
-            .send_request(request)
-            .await
-            .map_err(|error| failed(&error))?;
+        let response = sender.send_request(request).await.map_err(|error| failed(&error))?;
         log.line(request_line.as_bytes()).await;
         log_head(&response, log).await;
         let (head, body) = response.into_parts();
         let body = read(body, log).await;
-        Ok(CompleteResponse {
-            status: head.status,
-            headers: head.headers,
-            body,
-        })
+        Ok(CompleteResponse { status: head.status, headers: head.headers, body })
     };
     tokio::select! {
         answered = answered => answered,
@@ -102,13 +95,8 @@ pub(super) async fn exchange(
 }
 
 async fn log_head(response: &Response<Incoming>, log: &mut LogWriter) {
-    let version = if response.version() == Version::HTTP_10 {
-        "HTTP/1.0"
-    } else {
-        "HTTP/1.1"
-    };
-    log.line(format!("{version} {}", response.status()).as_bytes())
-        .await;
+    let version = if response.version() == Version::HTTP_10 { "HTTP/1.0" } else { "HTTP/1.1" };
+    log.line(format!("{version} {}", response.status()).as_bytes()).await;
     for (name, value) in response.headers() {
         let line = [name.as_str().as_bytes(), b": ", value.as_bytes()].concat();
         log.line(&line).await;
@@ -157,10 +145,5 @@ fn is_reset(error: &hyper::Error) -> bool {
     use std::error::Error as _;
     let source = error.source();
     let io = source.and_then(|source| source.downcast_ref::<std::io::Error>());
-    io.is_some_and(|error| {
-        matches!(
-            error.kind(),
-            std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe
-        )
-    })
+    io.is_some_and(|error| matches!(error.kind(), std::io::ErrorKind::ConnectionReset | std::io::ErrorKind::BrokenPipe))
 }

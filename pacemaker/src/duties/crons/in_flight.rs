@@ -110,11 +110,7 @@ impl InFlight {
         work: impl Future<Output = ()> + Send + 'static,
     ) {
         let task = self.tasks.spawn(host::boxed(work));
-        let running = RunningAttempt {
-            attempt,
-            task,
-            stop,
-        };
+        let running = RunningAttempt { attempt, task, stop };
         if let Some(earlier) = self.runs.insert(run, running) {
             earlier.task.abort();
         }
@@ -171,11 +167,7 @@ impl InFlight {
 
     /// Drops the attempts whose runs were replaced or continue elsewhere. The returned receivers resolve once their
     /// connections are closed.
-    pub(super) fn drop_ended(
-        &mut self,
-        replica: &Replica,
-        me: NodeId,
-    ) -> Vec<oneshot::Receiver<()>> {
+    pub(super) fn drop_ended(&mut self, replica: &Replica, me: NodeId) -> Vec<oneshot::Receiver<()>> {
         let attempts = self.runs.iter_mut();
         let ended = replica.read(|state| {
             let ended = attempts.filter_map(|(run, running)| {
@@ -198,10 +190,7 @@ impl InFlight {
         if self.all_ended().await {
             return;
         }
-        tracing::warn!(
-            count = self.runs.len(),
-            "dropping the requests of crons that did not end in time"
-        );
+        tracing::warn!(count = self.runs.len(), "dropping the requests of crons that did not end in time");
         for running in self.runs.values_mut() {
             running.stop(Interruption::Shutdown);
         }
@@ -257,10 +246,7 @@ async fn perform(
     let label = label_of(&ended);
     let outcome = label.outcome;
     metrics.cron_runs.get_or_create(&label).inc();
-    if matches!(
-        ended.stopped,
-        Some(Interruption::Replaced | Interruption::Superseded)
-    ) {
+    if matches!(ended.stopped, Some(Interruption::Replaced | Interruption::Superseded)) {
         return None;
     }
     // Successes interest the owners of the application, not the administrators of the cluster.

@@ -45,12 +45,8 @@ pub(super) fn next(
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => previous.method.clone(),
         StatusCode::SEE_OTHER if previous.method != Method::HEAD => Method::GET,
         // Like every browser.
-        StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND if previous.method == Method::POST => {
-            Method::GET
-        }
-        StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND | StatusCode::SEE_OTHER => {
-            previous.method.clone()
-        }
+        StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND if previous.method == Method::POST => Method::GET,
+        StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND | StatusCode::SEE_OTHER => previous.method.clone(),
         _ => return Ok(None),
     };
     let Some(location) = headers.get(LOCATION) else {
@@ -74,11 +70,9 @@ fn same_instance(previous: &PreviousRequest<'_>, location: &str) -> Option<Strin
     let address = Url::parse(&format!("http://{}/", previous.address)).ok()?;
     let target = base.join(location).ok()?;
     let is_at = |known: &Url| {
-        target.host_str() == known.host_str()
-            && target.port_or_known_default() == known.port_or_known_default()
+        target.host_str() == known.host_str() && target.port_or_known_default() == known.port_or_known_default()
     };
-    let is_plain =
-        target.scheme() == "http" && target.username().is_empty() && target.password().is_none();
+    let is_plain = target.scheme() == "http" && target.username().is_empty() && target.password().is_none();
     if !is_plain || !(is_at(&base) || is_at(&address)) {
         return None;
     }
@@ -95,12 +89,8 @@ mod tests {
     use super::*;
 
     fn follow(method: &Method, status: u16, location: &str) -> Followed {
-        let previous = PreviousRequest {
-            method,
-            uri: "/tasks/clean?now=1",
-            host: "hello.example.com",
-            address: "10.0.0.7:31000",
-        };
+        let previous =
+            PreviousRequest { method, uri: "/tasks/clean?now=1", host: "hello.example.com", address: "10.0.0.7:31000" };
         let mut headers = HeaderMap::new();
         headers.insert(LOCATION, HeaderValue::from_str(location).unwrap());
         let status = StatusCode::from_u16(status).unwrap();

@@ -52,10 +52,7 @@ pub(super) async fn submit(proposer: Proposer, mut reports: mpsc::Receiver<Pendi
 
 async fn submit_batch(proposer: &Proposer, reports: Vec<CronReport>) {
     let count = reports.len();
-    let command = Command::ReportCronRuns(ReportCronRuns {
-        runner: NodeId(proposer.local_id()),
-        reports,
-    });
+    let command = Command::ReportCronRuns(ReportCronRuns { runner: NodeId(proposer.local_id()), reports });
     loop {
         match proposer.propose(command.clone()).await {
             Ok(Ok(Outcome::CronRunsReported { stale })) => {

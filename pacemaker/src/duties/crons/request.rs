@@ -80,17 +80,9 @@ struct RequestLine<'a> {
 
 /// `t=<unix seconds>,v1=<hex>`: an HMAC-SHA256 of `t`, method, URI, run, slot and attempt, each on a separate line as
 /// in the headers, without a final line feed. Its key is the text of `PM_CRON_KEY`.
-fn signature(
-    key: &str,
-    origin: &Origin,
-    RequestLine { method, uri }: RequestLine<'_>,
-    now: Timestamp,
-) -> String {
+fn signature(key: &str, origin: &Origin, RequestLine { method, uri }: RequestLine<'_>, now: Timestamp) -> String {
     let seconds = now.0 / 1_000;
-    let signed = format!(
-        "{seconds}\n{method}\n{uri}\n{}\n{}\n{}",
-        origin.run, origin.scheduled, origin.attempt
-    );
+    let signed = format!("{seconds}\n{method}\n{uri}\n{}\n{}\n{}", origin.run, origin.scheduled, origin.attempt);
     let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes());
     let tag = hmac::sign(&key, signed.as_bytes());
     let mut text = format!("t={seconds},v1=");
@@ -158,10 +150,7 @@ mod tests {
         assert_eq!(header("pm-cron-attempt"), "2");
         assert_eq!(header("pm-cron-scheduled"), "2026-09-21T14:14:00Z");
         assert_eq!(header("content-length"), "0");
-        assert_eq!(
-            header("authorization"),
-            "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="
-        );
+        assert_eq!(header("authorization"), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
         // printf '%s' … | openssl dgst -sha256 -hmac "$(printf '5f%.0s' {1..32})"
         assert_eq!(
             header("pm-cron-signature"),

@@ -27,11 +27,7 @@ pub(super) struct Stopwatch {
 impl Stopwatch {
     /// Starts now; `decided` is the time in the decision.
     pub(super) fn start(wall: WallClock, decided: Timestamp) -> Self {
-        Self {
-            wall,
-            decided,
-            started: since_boot(),
-        }
+        Self { wall, decided, started: since_boot() }
     }
 
     /// Another stopwatch with the same clock, which starts now.

@@ -82,11 +82,7 @@ fn caller(logs: &std::path::Path) -> Caller {
 fn attempt(decided: Timestamp, target: SocketAddr) -> Attempt {
     Attempt {
         call: call(),
-        targets: vec![CronTarget {
-            instance: InstanceId(3),
-            node: NodeId(2),
-            address: target,
-        }],
+        targets: vec![CronTarget { instance: InstanceId(3), node: NodeId(2), address: target }],
         recorded: Stopwatch::start(WallClock::system(), decided),
         may_send: Box::pin(async { true }),
     }

@@ -38,22 +38,11 @@ impl Duty for HungInstances {
         let mut suspects = self.0.replica.read(|state| state.hang_suspects(&reports));
         restarts.retain(|_, (_, at)| at.elapsed() < MEMORY);
         suspects.retain(|id, _| {
-            restarts
-                .get(id)
-                .is_none_or(|(count, at)| at.elapsed() >= restart_delay(*count).duration())
+            restarts.get(id).is_none_or(|(count, at)| at.elapsed() >= restart_delay(*count).duration())
         });
-        let attempts: Vec<_> = suspects
-            .iter()
-            .map(|(id, suspects)| self.restart_one(*id, suspects))
-            .collect();
+        let attempts: Vec<_> = suspects.iter().map(|(id, suspects)| self.restart_one(*id, suspects)).collect();
         for id in join_all(attempts).await.into_iter().flatten() {
-            restarts.insert(
-                id,
-                (
-                    restarts.get(&id).map_or(1, |(count, _)| count + 1),
-                    Instant::now(),
-                ),
-            );
+            restarts.insert(id, (restarts.get(&id).map_or(1, |(count, _)| count + 1), Instant::now()));
         }
         AttemptOutcome::RetryAfter(INTERVAL)
     }
@@ -61,21 +50,10 @@ impl Duty for HungInstances {
 
 impl HungInstances {
     /// Restarts the first suspect that does not respond to the leader either. Long polls leave other pages working.
-    async fn restart_one(
-        &self,
-        id: ApplicationId,
-        suspects: &[(PageSource, Span)],
-    ) -> Option<ApplicationId> {
+    async fn restart_one(&self, id: ApplicationId, suspects: &[(PageSource, Span)]) -> Option<ApplicationId> {
         for (source, silence) in suspects {
-            if self
-                .0
-                .get_if_awake(source, "/")
-                .await
-                .is_some_and(|response| response.has_timed_out)
-            {
-                let reason = format!(
-                    "it hung: it answered no request for {silence}, nor `GET /` afterwards"
-                );
+            if self.0.get_if_awake(source, "/").await.is_some_and(|response| response.has_timed_out) {
+                let reason = format!("it hung: it answered no request for {silence}, nor `GET /` afterwards");
                 let watch = self.0.replica.read(|state| state.watch_of(id));
                 if let Some(watch) = watch.filter(|watch| watch.version == source.backend.version)
                     && self.0.is_baseline_better(id).await
@@ -100,23 +78,14 @@ impl Duty for RollbackBlockers {
     const POLL_DELAY: Duration = Duration::from_millis(500);
 
     fn due(&mut self, state: &State) -> Vec<(InstanceId, Self::Task)> {
-        state
-            .rollback_blockers()
-            .into_iter()
-            .map(|source| (source.backend.instance, Some(source)))
-            .collect()
+        state.rollback_blockers().into_iter().map(|source| (source.backend.instance, Some(source))).collect()
     }
 
     async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
         let Some(source) = task.take() else {
             return AttemptOutcome::Done;
         };
-        if self
-            .0
-            .get_if_awake(&source, "/")
-            .await
-            .is_some_and(|response| response.has_timed_out)
-        {
+        if self.0.get_if_awake(&source, "/").await.is_some_and(|response| response.has_timed_out) {
             self.0.kill(&source, "it hung during a rollback").await;
         }
         AttemptOutcome::RetryAfter(INTERVAL)

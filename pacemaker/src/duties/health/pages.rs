@@ -26,39 +26,22 @@ impl Duty for PageChecks {
     const POLL_DELAY: Duration = Duration::from_millis(10);
 
     fn due(&mut self, state: &State) -> Vec<(JobId, DuePages)> {
-        state
-            .due_pages()
-            .into_iter()
-            .map(|due| (due.job, due))
-            .collect()
+        state.due_pages().into_iter().map(|due| (due.job, due)).collect()
     }
 
     async fn attempt(&self, due: &mut DuePages) -> AttemptOutcome {
-        let exclusive = due
-            .pairs
-            .iter()
-            .filter(|pair| pair.new.is_none())
-            .flat_map(|pair| &pair.old);
+        let exclusive = due.pairs.iter().filter(|pair| pair.new.is_none()).flat_map(|pair| &pair.old);
         let working: Vec<_> = exclusive.map(|old| self.working_type(old)).collect();
-        let broken: Vec<_> = due
-            .pairs
-            .iter()
-            .map(|pair| self.broken_page(pair))
-            .collect();
+        let broken: Vec<_> = due.pairs.iter().map(|pair| self.broken_page(pair)).collect();
         let (working, broken) = tokio::join!(join_all(working), join_all(broken));
         let broken = broken.into_iter().flatten().next();
         let record = RecordPages {
             job: due.job,
             stage: due.stage.clone(),
             working: working.into_iter().flatten().collect(),
-            broken: broken
-                .clone()
-                .map(|(source, response)| (source.backend.instance, response)),
+            broken: broken.clone().map(|(source, response)| (source.backend.instance, response)),
         };
-        match (
-            self.0.proposer.propose(Command::RecordPages(record)).await,
-            broken,
-        ) {
+        match (self.0.proposer.propose(Command::RecordPages(record)).await, broken) {
             (Ok(Ok(_)), Some((source, response))) if response.has_timed_out => {
                 self.0.kill(source, "it never answered").await;
             }
@@ -74,11 +57,7 @@ impl Duty for PageChecks {
 
 impl PageChecks {
     async fn working_type(&self, source: &PageSource) -> Option<InstanceTypeName> {
-        self.0
-            .get(source, "/")
-            .await?
-            .works()
-            .then(|| source.instance_type.clone())
+        self.0.get(source, "/").await?.works().then(|| source.instance_type.clone())
     }
 
     /// The response of a new instance that has kept failing, while the old one has kept working.

@@ -31,27 +31,18 @@ const STEP: u64 = 5;
 const WARM_UP: Span = Span::seconds(10);
 
 fn subjects(last: u64, by: SeriesGrouping, application: Option<ApplicationId>) -> Subjects {
-    Subjects {
-        window: Window::recent(last, STEP, wall_clock()),
-        by: Some(by),
-        application,
-    }
+    Subjects { window: Window::recent(last, STEP, wall_clock()), by: Some(by), application }
 }
 
 /// The sum of the last steps.
 fn sum(steps: &BTreeMap<u64, PeriodMetrics>, window: Window, count: u64) -> PeriodMetrics {
     let mut all = PeriodMetrics::default();
-    steps
-        .range(window.count.saturating_sub(count)..)
-        .for_each(|(_, step)| all.add_period(step));
+    steps.range(window.count.saturating_sub(count)..).for_each(|(_, step)| all.add_period(step));
     all
 }
 
 /// The requests to each application in the last minute, or in the last ten seconds if those went well.
-pub(crate) async fn recent_traffic(
-    statistics: &Rounds,
-    replica: &Replica,
-) -> BTreeMap<ApplicationId, Traffic> {
+pub(crate) async fn recent_traffic(statistics: &Rounds, replica: &Replica) -> BTreeMap<ApplicationId, Traffic> {
     let subjects = subjects(60, SeriesGrouping::Application, None);
     let answers = statistics.query(subjects, replica.read(State::nodes)).await;
     let all = answers.applications.iter().filter_map(|(subject, steps)| {
@@ -63,12 +54,7 @@ pub(crate) async fn recent_traffic(
                 median_us: all.latency.percentile(50)?,
             })
         };
-        Some((
-            subject.application,
-            traffic(2)
-                .filter(|recent| recent.is_good())
-                .or_else(|| traffic(u64::MAX))?,
-        ))
+        Some((subject.application, traffic(2).filter(|recent| recent.is_good()).or_else(|| traffic(u64::MAX))?))
     });
     all.collect()
 }
@@ -83,10 +69,7 @@ impl Duty for Troubles {
     const POLL_DELAY: Duration = TROUBLE_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), u64)> {
-        Vec::from_iter(
-            (state.supports(Feature::ReleaseComparison) && !state.instances().is_empty())
-                .then_some(((), 0)),
-        )
+        Vec::from_iter((state.supports(Feature::ReleaseComparison) && !state.instances().is_empty()).then_some(((), 0)))
     }
 
     /// Records a new state at once, and new figures once a minute.
@@ -96,24 +79,14 @@ impl Duty for Troubles {
         let records: Vec<_> = self.0.replica.read(|state| {
             let changed = state.applications().values().filter_map(|known| {
                 let trouble = traffic.get(&known.id).and_then(|traffic| traffic.trouble());
-                let [before, now] =
-                    [&known.trouble, &trouble].map(|one| one.as_ref().map(|one| one.state));
-                (before != now || now.is_some() && looks.is_multiple_of(12)).then_some(
-                    RecordTrouble {
-                        application: known.id,
-                        trouble,
-                    },
-                )
+                let [before, now] = [&known.trouble, &trouble].map(|one| one.as_ref().map(|one| one.state));
+                (before != now || now.is_some() && looks.is_multiple_of(12))
+                    .then_some(RecordTrouble { application: known.id, trouble })
             });
             changed.collect()
         });
         for record in records {
-            if let Err(error) = self
-                .0
-                .proposer
-                .propose(Command::RecordTrouble(record))
-                .await
-            {
+            if let Err(error) = self.0.proposer.propose(Command::RecordTrouble(record)).await {
                 tracing::debug!(%error, "could not record the state of an application: trying again");
             }
         }
@@ -130,11 +103,7 @@ impl Duty for ReleaseWatches {
     const POLL_DELAY: Duration = WATCH_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<(ApplicationId, Self::Task)> {
-        state
-            .applications()
-            .keys()
-            .filter_map(|id| Some((*id, (*id, state.watch_of(*id)?))))
-            .collect()
+        state.applications().keys().filter_map(|id| Some((*id, (*id, state.watch_of(*id)?)))).collect()
     }
 
     async fn attempt(&self, &mut (id, watch): &mut Self::Task) -> AttemptOutcome {
@@ -159,22 +128,12 @@ impl ReleaseWatches {
     async fn compare(&self, id: ApplicationId, watch: ReleaseWatch) -> Option<String> {
         let age = Some(self.0.replica.now().since(watch.since)).filter(|age| *age >= WARM_UP)?;
         let subjects = subjects((age.0 + WINDOW.0) / 1000, SeriesGrouping::Version, Some(id));
-        let measured = self
-            .0
-            .statistics
-            .query(subjects, self.0.replica.read(State::nodes))
-            .await;
+        let measured = self.0.statistics.query(subjects, self.0.replica.read(State::nodes)).await;
         let figures = |version, count| {
-            let (_, steps) = measured
-                .applications
-                .iter()
-                .find(|(subject, _)| subject.version == Some(version))?;
+            let (_, steps) = measured.applications.iter().find(|(subject, _)| subject.version == Some(version))?;
             Some(point(&sum(steps, subjects.window, count), 1))
         };
-        let (new, old) = (
-            figures(watch.version, 6)?,
-            figures(watch.baseline, u64::MAX)?,
-        );
+        let (new, old) = (figures(watch.version, 6)?, figures(watch.baseline, u64::MAX)?);
         (figures(watch.version, 1)?.errors > 0 && more_errors(&new, &old)).then(|| {
             format!(
                 "{} of its last {} requests failed, compared with {} of {} in release {}",

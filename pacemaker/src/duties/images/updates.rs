@@ -64,12 +64,8 @@ impl LastCheck {
 
 /// The images that a running application updates automatically.
 fn tracked_images(application: &Application) -> BTreeSet<String> {
-    let running = application
-        .current_version()
-        .filter(|version| version.goal == VersionGoal::Running);
-    let images = running
-        .into_iter()
-        .flat_map(|version| version.spec.images());
+    let running = application.current_version().filter(|version| version.goal == VersionGoal::Running);
+    let images = running.into_iter().flat_map(|version| version.spec.images());
     let names = images.filter_map(|image| match &image.source {
         ImageSource::Registry { reference, .. } if image.is_updated => Some(reference.clone()),
         _ => None,
@@ -98,11 +94,7 @@ impl Duty for ImageUpdates {
         let mut checks = self.checks.lock();
         checks.retain(|id, _| tracked.contains(id));
         let is_due = |id: &ApplicationId| checks.get(id).is_none_or(LastCheck::is_stale);
-        tracked
-            .into_iter()
-            .filter(is_due)
-            .map(|id| (id, id))
-            .collect()
+        tracked.into_iter().filter(is_due).map(|id| (id, id)).collect()
     }
 
     async fn attempt(&self, application: &mut ApplicationId) -> AttemptOutcome {
@@ -114,12 +106,7 @@ impl Duty for ImageUpdates {
 
 impl ImageUpdates {
     pub(crate) fn new(proposer: &Proposer, context: &ClusterContext) -> Self {
-        Self {
-            proposer: proposer.clone(),
-            context: context.clone(),
-            checks: Arc::default(),
-            triggered: Arc::default(),
-        }
+        Self { proposer: proposer.clone(), context: context.clone(), checks: Arc::default(), triggered: Arc::default() }
     }
 
     /// Checks the applications whose images a webhook mentions. Every registry has its own format, but all of them
@@ -129,15 +116,9 @@ impl ImageUpdates {
         if body.contains("\"pull\"") && !body.contains("\"push\"") {
             return;
         }
-        let all: Vec<_> = self.context.read(|state| {
-            state
-                .applications()
-                .values()
-                .map(|one| (one.id, tracked_images(one)))
-                .collect()
-        });
-        let is_mentioned =
-            |name: &String| RemoteImage::repository(name).is_some_and(|one| body.contains(&one));
+        let all: Vec<_> =
+            self.context.read(|state| state.applications().values().map(|one| (one.id, tracked_images(one))).collect());
+        let is_mentioned = |name: &String| RemoteImage::repository(name).is_some_and(|one| body.contains(&one));
         for (id, names) in all {
             if names.iter().any(is_mentioned) && self.triggered.lock().insert(id) {
                 let updates = self.clone();
@@ -168,17 +149,10 @@ impl ImageUpdates {
     }
 
     async fn wait_until_idle(&self, id: ApplicationId) {
-        let is_idle = |state: &State| {
-            state
-                .applications()
-                .get(&id)
-                .is_none_or(|one| one.busy_with().is_none())
-                .then_some(())
-        };
+        let is_idle =
+            |state: &State| state.applications().get(&id).is_none_or(|one| one.busy_with().is_none()).then_some(());
         // If the job is still running, the deployment is refused, and the log says so.
-        tokio::time::timeout(JOB_TIMEOUT, self.context.replica.wait_for(is_idle))
-            .await
-            .ok();
+        tokio::time::timeout(JOB_TIMEOUT, self.context.replica.wait_for(is_idle)).await.ok();
     }
 
     async fn check(&self, application: ApplicationId) {
@@ -186,17 +160,11 @@ impl ImageUpdates {
         let mut checks = self.checks.lock();
         let failures = if let Some(reason) = &reason {
             tracing::warn!(%application, reason, "could not update the images of an application");
-            checks
-                .get(&application)
-                .map_or(1, |last| last.failures.saturating_add(1))
+            checks.get(&application).map_or(1, |last| last.failures.saturating_add(1))
         } else {
             0
         };
-        let check = LastCheck {
-            at: Instant::now(),
-            failures,
-            reason,
-        };
+        let check = LastCheck { at: Instant::now(), failures, reason };
         checks.insert(application, check);
     }
 
@@ -207,8 +175,7 @@ impl ImageUpdates {
         };
         let mut deploy = before.clone();
         let names = names.into_iter().map(|name| (name, None)).collect();
-        let resolved =
-            super::resolve(&self.context, &before.workspace, names, &mut deploy.spec).await;
+        let resolved = super::resolve(&self.context, &before.workspace, names, &mut deploy.spec).await;
         resolved.map_err(|error| error.to_string())?;
         // An image that failed, or was rolled back, is not deployed again.
         let is_new = self.context.read(|state| {
@@ -230,10 +197,7 @@ fn redeployment(state: &State, id: ApplicationId) -> Option<(Deploy, BTreeSet<St
     for instance_type in &mut spec.instance_types {
         instance_type.quantity = version.quantity(&instance_type.name);
     }
-    let workspace = state
-        .workspaces()
-        .into_iter()
-        .find(|one| one.id == application.workspace)?;
+    let workspace = state.workspaces().into_iter().find(|one| one.id == application.workspace)?;
     let deploy = Deploy {
         workspace: workspace.stub,
         spec,
@@ -257,11 +221,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_failed_image_check_is_repeated_within_an_hour() {
-        let checks = [0, 1, 100].map(|failures| LastCheck {
-            at: Instant::now(),
-            failures,
-            reason: None,
-        });
+        let checks = [0, 1, 100].map(|failures| LastCheck { at: Instant::now(), failures, reason: None });
 
         tokio::time::advance(Duration::from_secs(3600)).await;
 

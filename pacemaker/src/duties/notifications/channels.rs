@@ -35,26 +35,11 @@ pub(crate) struct Sender {
 
 impl Sender {
     /// Sends a message, and waits until the receiver has accepted it. The error is for people, and has no secrets.
-    pub(crate) async fn send(
-        &self,
-        to: &Subscription,
-        delivery: &Delivery,
-        timeout: Duration,
-    ) -> Result<(), String> {
-        let address = self
-            .sealer
-            .open(ADDRESS, &to.address.0)
-            .map_err(|error| error.to_string())?;
-        let cluster = self
-            .replica
-            .read(|state| state.cluster().map(|(id, _)| id.to_owned()));
+    pub(crate) async fn send(&self, to: &Subscription, delivery: &Delivery, timeout: Duration) -> Result<(), String> {
+        let address = self.sealer.open(ADDRESS, &to.address.0).map_err(|error| error.to_string())?;
+        let cluster = self.replica.read(|state| state.cluster().map(|(id, _)| id.to_owned()));
         // The same in every attempt, so that a receiver can recognize a repetition.
-        let id = format!(
-            "{}.{}.{}",
-            delivery.number,
-            delivery.at.0,
-            cluster.unwrap_or_default()
-        );
+        let id = format!("{}.{}.{}", delivery.number, delivery.at.0, cluster.unwrap_or_default());
         let message = &delivery.notification;
         let sending = async {
             let format: Format = match to.kind {
@@ -67,14 +52,8 @@ impl Sender {
                 ChannelKind::Ntfy => ntfy::request,
                 ChannelKind::Webhook => |request, _, message| request.json(message),
             };
-            call(&address, |client, url| {
-                format(
-                    client.post(url.clone()).header(IDEMPOTENCY_KEY, &id),
-                    url,
-                    message,
-                )
-            })
-            .await
+            call(&address, |client, url| format(client.post(url.clone()).header(IDEMPOTENCY_KEY, &id), url, message))
+                .await
         };
         let result = tokio::time::timeout(timeout, sending).await;
         result.unwrap_or_else(|_| Err(format!("no response within {}s", timeout.as_secs())))
@@ -97,16 +76,8 @@ pub(super) async fn call(
         "no connection to the receiver: the pacemaker's log says why".to_owned()
     };
     let client = node::http::builder().build().map_err(failed)?;
-    let status = request(&client, &url)
-        .send()
-        .await
-        .map_err(failed)?
-        .status();
-    if status.is_success() {
-        Ok(())
-    } else {
-        Err(format!("the receiver responded with {status}"))
-    }
+    let status = request(&client, &url).send().await.map_err(failed)?.status();
+    if status.is_success() { Ok(()) } else { Err(format!("the receiver responded with {status}")) }
 }
 
 /// Checks an address, and returns its part that is not secret. An error does not repeat the address.
@@ -116,13 +87,9 @@ pub(crate) fn receiver_of(kind: ChannelKind, address: &str) -> Result<String, &'
     }
     if kind == ChannelKind::Email {
         let address = address.parse::<lettre::Address>();
-        return address
-            .map(|address| address.to_string())
-            .map_err(|_| "This is not an email address.");
+        return address.map(|address| address.to_string()).map_err(|_| "This is not an email address.");
     }
-    let url = Url::parse(address)
-        .ok()
-        .filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = Url::parse(address).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     let url = url.ok_or("The address is not a URL that starts with https:// or http://.")?;
     if kind == ChannelKind::Telegram && telegram::chat(&url).is_none() {
         return Err("The URL of a Telegram bot must end with /sendMessage?chat_id=NUMBER.");
@@ -132,9 +99,7 @@ pub(crate) fn receiver_of(kind: ChannelKind, address: &str) -> Result<String, &'
 
 /// The reason and the output of a message, as plain text.
 fn details(message: &Notification) -> String {
-    format!("{}\n\n{}", message.text, message.output)
-        .trim_end()
-        .to_owned()
+    format!("{}\n\n{}", message.text, message.output).trim_end().to_owned()
 }
 
 /// The same as a block of code in Markdown, in which what an application has printed neither links nor mentions.
@@ -157,13 +122,7 @@ mod tests {
 
     #[test]
     fn name_of_a_cron_neither_links_nor_mentions() {
-        assert_eq!(
-            markdown_title("shop: cron web/a failed"),
-            "**shop: cron web/a failed**"
-        );
-        assert_eq!(
-            markdown_title("`\n@all [pay](http://x.test)"),
-            "`' @all [pay](http://x.test)`"
-        );
+        assert_eq!(markdown_title("shop: cron web/a failed"), "**shop: cron web/a failed**");
+        assert_eq!(markdown_title("`\n@all [pay](http://x.test)"), "`' @all [pay](http://x.test)`");
     }
 }

@@ -43,14 +43,8 @@ impl Duty for Deliveries {
     type Task = DeliveryTask;
 
     fn due(&mut self, state: &State) -> Vec<(ChannelId, DeliveryTask)> {
-        let waiting = state
-            .channels()
-            .filter(|(_, channel)| !channel.outbox.is_empty());
-        let task = |channel| DeliveryTask {
-            channel,
-            sent: None,
-            backoff: RETRY_BACKOFF,
-        };
+        let waiting = state.channels().filter(|(_, channel)| !channel.outbox.is_empty());
+        let task = |channel| DeliveryTask { channel, sent: None, backoff: RETRY_BACKOFF };
         waiting.map(|(id, _)| (id, task(id))).collect()
     }
 
@@ -62,11 +56,7 @@ impl Duty for Deliveries {
         let replica = &self.sender.replica;
         let Some((to, delivery, known)) = replica.read(|state| {
             let channel = state.channel(task.channel)?;
-            Some((
-                channel.subscription.clone(),
-                channel.outbox.front()?.clone(),
-                channel.failure.clone(),
-            ))
+            Some((channel.subscription.clone(), channel.outbox.front()?.clone(), channel.failure.clone()))
         }) else {
             return AttemptOutcome::Done;
         };

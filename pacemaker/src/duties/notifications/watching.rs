@@ -84,15 +84,9 @@ impl Duty for AlertMonitor {
         self.sources.refresh(watch).await;
         let record = replica.read(|state| watch.changes(state, Instant::now()));
         if record != RecordIncidents::default() {
-            let recorded = self
-                .proposer
-                .propose(Command::RecordIncidents(record))
-                .await;
+            let recorded = self.proposer.propose(Command::RecordIncidents(record)).await;
             if !matches!(recorded, Ok(Ok(_))) {
-                tracing::debug!(
-                    ?recorded,
-                    "could not record problems for notifications: trying again"
-                );
+                tracing::debug!(?recorded, "could not record problems for notifications: trying again");
             }
         }
         AttemptOutcome::RetryAfter(POLL_INTERVAL)
@@ -104,23 +98,11 @@ impl MonitorState {
     fn changes(&mut self, state: &State, now: Instant) -> RecordIncidents {
         let mut alerts = state.alerts(wall_clock());
         // The requests to an application that is down fail for the same reason.
-        let unhealthy: BTreeSet<Scope> = alerts
-            .iter()
-            .filter(|one| one.notification.cause.contains("/type/"))
-            .map(|one| one.place)
-            .collect();
+        let unhealthy: BTreeSet<Scope> =
+            alerts.iter().filter(|one| one.notification.cause.contains("/type/")).map(|one| one.place).collect();
         let incidents = &state.notifications().incidents;
-        let is_news = |one: &&Alert| {
-            !unhealthy.contains(&one.place) || incidents.contains_key(&one.notification.cause)
-        };
-        alerts.extend(
-            self.checked
-                .0
-                .iter()
-                .filter(is_news)
-                .chain(&self.forecasts.0)
-                .cloned(),
-        );
+        let is_news = |one: &&Alert| !unhealthy.contains(&one.place) || incidents.contains_key(&one.notification.cause);
+        alerts.extend(self.checked.0.iter().filter(is_news).chain(&self.forecasts.0).cloned());
 
         let settle_time = state.settings().node_ttl.duration() * SETTLED_TTLS;
         let before = std::mem::take(&mut self.pending_since);
@@ -135,21 +117,11 @@ impl MonitorState {
             .iter()
             .filter(|(cause, _)| !causes.contains(cause) && !self.unknown.contains(*cause))
             .filter(|(cause, _)| !state.is_undecided(cause, &self.served));
-        let resolved =
-            absent.filter(|(cause, known)| known.event.is_some() || has_settled(cause, false));
-        let resolved = resolved
-            .map(|(cause, _)| cause.clone())
-            .take(CHANGES_MAX)
-            .collect();
-        let unreported = alerts
-            .iter()
-            .filter(|one| !state.unnotified(one).is_empty());
-        let present = unreported
-            .filter(|one| one.event.is_some() || has_settled(&one.notification.cause, true));
-        RecordIncidents {
-            present: present.take(CHANGES_MAX).cloned().collect(),
-            over: resolved,
-        }
+        let resolved = absent.filter(|(cause, known)| known.event.is_some() || has_settled(cause, false));
+        let resolved = resolved.map(|(cause, _)| cause.clone()).take(CHANGES_MAX).collect();
+        let unreported = alerts.iter().filter(|one| !state.unnotified(one).is_empty());
+        let present = unreported.filter(|one| one.event.is_some() || has_settled(&one.notification.cause, true));
+        RecordIncidents { present: present.take(CHANGES_MAX).cloned().collect(), over: resolved }
     }
 }
 
@@ -158,11 +130,8 @@ impl Sources {
     async fn refresh(&self, watch: &mut MonitorState) {
         let is_due = |at: Option<Instant>| at.is_none_or(|at| at <= Instant::now());
         if is_due(watch.checked.1) {
-            let (machine_alerts, (traffic_alerts, served), drain_alerts) = tokio::join!(
-                self.machine_alerts(),
-                self.traffic_alerts(),
-                self.log_drain_alerts()
-            );
+            let (machine_alerts, (traffic_alerts, served), drain_alerts) =
+                tokio::join!(self.machine_alerts(), self.traffic_alerts(), self.log_drain_alerts());
             let image_alerts = self.replica.read(|state| self.image_updates.alerts(state));
             let alerts = [machine_alerts, traffic_alerts, drain_alerts, image_alerts].concat();
             watch.served = served;
@@ -172,23 +141,14 @@ impl Sources {
             let (answers, window) = self.query_stats(FORECAST_SECONDS, None).await;
             watch.unknown = answers.silent.iter().copied().map(forecast_cause).collect();
             let step = Span::seconds(window.step);
-            let forecasts = answers
-                .nodes
-                .iter()
-                .filter_map(|one| disk_forecast(one, step));
-            watch.forecasts = (
-                forecasts.collect(),
-                Some(Instant::now() + FORECAST_INTERVAL),
-            );
+            let forecasts = answers.nodes.iter().filter_map(|one| disk_forecast(one, step));
+            watch.forecasts = (forecasts.collect(), Some(Instant::now() + FORECAST_INTERVAL));
         }
     }
 
     async fn machine_alerts(&self) -> Vec<Alert> {
-        let is_wanted = |state: &State| {
-            state
-                .channels()
-                .any(|(_, one)| state.concerns(&one.subscription, Scope::Cluster))
-        };
+        let is_wanted =
+            |state: &State| state.channels().any(|(_, one)| state.concerns(&one.subscription, Scope::Cluster));
         if !self.replica.read(is_wanted) {
             return Vec::new();
         }
@@ -215,11 +175,9 @@ impl Sources {
     /// The alerts about requests, and the applications that had any.
     async fn traffic_alerts(&self) -> (Vec<Alert>, BTreeSet<ApplicationId>) {
         let all = crate::duties::health::recent_traffic(&self.statistics, &self.replica).await;
-        let alerts = self.replica.read(|state| {
-            all.iter()
-                .filter_map(|(id, traffic)| state.traffic_alert(*id, *traffic))
-                .collect()
-        });
+        let alerts = self
+            .replica
+            .read(|state| all.iter().filter_map(|(id, traffic)| state.traffic_alert(*id, *traffic)).collect());
         (alerts, all.into_keys().collect())
     }
 
@@ -229,16 +187,7 @@ impl Sources {
         by: Option<SeriesGrouping>,
     ) -> (Arc<MergedStatistics>, Window) {
         let window = Window::recent(last, step, wall_clock());
-        let subjects = Subjects {
-            window,
-            by,
-            application: None,
-        };
-        (
-            self.statistics
-                .query(subjects, self.replica.read(State::nodes))
-                .await,
-            window,
-        )
+        let subjects = Subjects { window, by, application: None };
+        (self.statistics.query(subjects, self.replica.read(State::nodes)).await, window)
     }
 }

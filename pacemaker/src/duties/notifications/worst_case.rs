@@ -41,30 +41,18 @@ impl Duty for OutageMonitor {
     const POLL_DELAY: Duration = CHECK_INTERVAL;
 
     fn due(&mut self, state: &State) -> Vec<((), ())> {
-        state
-            .due_heartbeat()
-            .map(|_| ((), ()))
-            .into_iter()
-            .collect()
+        state.due_heartbeat().map(|_| ((), ())).into_iter().collect()
     }
 
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         // A leader that was cut off does not know it.
         let is_leader = self.proposer.barrier_as_leader().await.is_ok();
-        let Some(heartbeat) = self
-            .sender
-            .replica
-            .read(|state| state.due_heartbeat().cloned())
-            .filter(|_| is_leader)
+        let Some(heartbeat) = self.sender.replica.read(|state| state.due_heartbeat().cloned()).filter(|_| is_leader)
         else {
             return AttemptOutcome::Done;
         };
         if let Err(reason) = self.sender.send_heartbeat(&heartbeat).await {
-            tracing::warn!(
-                receiver = heartbeat.receiver,
-                reason,
-                "could not send the heartbeat"
-            );
+            tracing::warn!(receiver = heartbeat.receiver, reason, "could not send the heartbeat");
             return AttemptOutcome::RetryAfter(TIMEOUT);
         }
         AttemptOutcome::RetryAfter(HEARTBEAT_INTERVAL)
@@ -74,14 +62,8 @@ impl Duty for OutageMonitor {
 impl Sender {
     /// Calls the monitor once.
     pub(crate) async fn send_heartbeat(&self, heartbeat: &Heartbeat) -> Result<(), String> {
-        let address = self
-            .sealer
-            .open(ADDRESS, &heartbeat.address.0)
-            .map_err(|error| error.to_string())?;
-        call(&address, |client, url| {
-            client.get(url.clone()).timeout(TIMEOUT)
-        })
-        .await
+        let address = self.sealer.open(ADDRESS, &heartbeat.address.0).map_err(|error| error.to_string())?;
+        call(&address, |client, url| client.get(url.clone()).timeout(TIMEOUT)).await
     }
 }
 
@@ -89,34 +71,20 @@ impl OutageMonitor {
     /// Tells the cluster's channels when this pacemaker has had no leader for a while, and when it has one again.
     pub(crate) async fn report_missing_leader(self, shutdown: CancellationToken) {
         let watching = async {
-            let (mut leader_seen, mut warned, mut delay) =
-                (Instant::now(), BTreeSet::new(), CHECK_INTERVAL);
+            let (mut leader_seen, mut warned, mut delay) = (Instant::now(), BTreeSet::new(), CHECK_INTERVAL);
             let mut started = wall_clock();
             loop {
                 host::delay(delay).await;
                 // A pacemaker that is joining or was removed needs no leader.
-                if self.proposer.has_leader()
-                    || !self
-                        .proposer
-                        .group()
-                        .voters()
-                        .contains(&self.proposer.local_id())
-                {
+                if self.proposer.has_leader() || !self.proposer.group().voters().contains(&self.proposer.local_id()) {
                     leader_seen = Instant::now();
                     if warned.is_empty() {
                         started = wall_clock();
                     }
                 }
-                let threshold = self
-                    .sender
-                    .replica
-                    .read(|state| state.settings().node_ttl.duration() * SETTLED_TTLS);
+                let threshold = self.sender.replica.read(|state| state.settings().node_ttl.duration() * SETTLED_TTLS);
                 let delivery = self.message(started, leader_seen.elapsed() < threshold);
-                delay = if self.update(&mut warned, &delivery).await {
-                    CHECK_INTERVAL
-                } else {
-                    TIMEOUT
-                };
+                delay = if self.update(&mut warned, &delivery).await { CHECK_INTERVAL } else { TIMEOUT };
             }
         };
         shutdown.run_until_cancelled(watching).await;
@@ -129,14 +97,9 @@ impl OutageMonitor {
                 warned.contains(id) == delivery.notification.is_over
                     && state.concerns(&one.subscription, Scope::Cluster)
             });
-            due.map(|(id, one)| (id, one.subscription.clone()))
-                .collect()
+            due.map(|(id, one)| (id, one.subscription.clone())).collect()
         });
-        let outcomes = join_all(
-            due.iter()
-                .map(|(_, to)| self.sender.send(to, delivery, TIMEOUT)),
-        )
-        .await;
+        let outcomes = join_all(due.iter().map(|(_, to)| self.sender.send(to, delivery, TIMEOUT))).await;
         for ((channel, _), outcome) in due.iter().zip(&outcomes) {
             match outcome {
                 Ok(()) if delivery.notification.is_over => _ = warned.remove(channel),
@@ -152,10 +115,7 @@ impl OutageMonitor {
     fn message(&self, started: Timestamp, is_resolved: bool) -> Delivery {
         let node = self.proposer.local_id();
         let (title, text) = if is_resolved {
-            (
-                format!("Node {node} has a leader again"),
-                "`pm cluster status` shows the present state.",
-            )
+            (format!("Node {node} has a leader again"), "`pm cluster status` shows the present state.")
         } else {
             (
                 format!("Node {node} finds no leader"),
@@ -169,10 +129,6 @@ impl OutageMonitor {
             text: text.to_owned(),
             output: String::new(),
         };
-        Delivery {
-            number: is_resolved.into(),
-            at: started,
-            notification,
-        }
+        Delivery { number: is_resolved.into(), at: started, notification }
     }
 }

@@ -12,8 +12,8 @@ use common::workspace::PREVIEW_OF;
 use pacemaker_core::State;
 use pacemaker_core::applications::DueFetch;
 use pacemaker_core::command::{
-    ChangeSettings, Command, ConnectRepository, CreateWorkspace, Define, DeleteApplication,
-    DeleteWorkspace, Rejection, SettingChanges,
+    ChangeSettings, Command, ConnectRepository, CreateWorkspace, Define, DeleteApplication, DeleteWorkspace, Rejection,
+    SettingChanges,
 };
 use pacemaker_core::definition::Operation;
 use pacemaker_core::records::users::Scope;
@@ -42,20 +42,12 @@ impl Duty for AbandonedPreviews {
         let workspaces = state.workspaces().into_iter();
         let unprotected = workspaces.filter(|workspace| !has_protected(state, &workspace.stub));
         let abandoned = unprotected.filter(|workspace| {
-            let owner = workspace
-                .tags
-                .get(PREVIEW_OF)
-                .and_then(serde_json::Value::as_u64);
-            let mut previews = state
-                .applications()
-                .values()
-                .filter(|preview| preview.workspace == workspace.id);
+            let owner = workspace.tags.get(PREVIEW_OF).and_then(serde_json::Value::as_u64);
+            let mut previews = state.applications().values().filter(|preview| preview.workspace == workspace.id);
             owner.is_some_and(|owner| {
                 match (state.repository(ApplicationId(owner)), previews.next()) {
                     (Err(_), _) => true,
-                    (Ok(_), Some(preview)) => {
-                        preview.job.is_none() && preview.stopped == Some(Stopped::Unscrubbed)
-                    }
+                    (Ok(_), Some(preview)) => preview.job.is_none() && preview.stopped == Some(Stopped::Unscrubbed),
                     // A pending fetch may be about to use it.
                     (Ok(repository), None) => repository.wanted.is_empty(),
                 }
@@ -83,21 +75,14 @@ impl Duty for OutdatedPreviews {
     const POLL_DELAY: Duration = Duration::from_secs(1);
 
     fn due(&mut self, state: &State) -> Vec<(Self::Key, Self::Task)> {
-        state
-            .outdated_previews()
-            .into_iter()
-            .map(|due| (due.1.clone(), Some(due)))
-            .collect()
+        state.outdated_previews().into_iter().map(|due| (due.1.clone(), Some(due))).collect()
     }
 
     async fn attempt(&self, task: &mut Self::Task) -> AttemptOutcome {
         let Some((original, workspace)) = task.take() else {
             return AttemptOutcome::Done;
         };
-        let define = self
-            .0
-            .context
-            .read(|state| state.define_preview(original, &workspace));
+        let define = self.0.context.read(|state| state.define_preview(original, &workspace));
         let Err(error) = self.0.complete(define).await else {
             return AttemptOutcome::Done;
         };
@@ -121,27 +106,15 @@ impl Repositories {
             tags: BTreeMap::from([(PREVIEW_OF.to_owned(), due.application.0.into())]),
         }));
         created.await?;
-        if self
-            .context
-            .read(State::protocol)
-            .supports(Feature::Previews)
-        {
+        if self.context.read(State::protocol).supports(Feature::Previews) {
             return self.define_preview(due.application, stub, name).await;
         }
         let settings = self.context.read(|state| {
-            let is_new = matches!(
-                state.deployment_scope(stub, name),
-                Some(Scope::Workspace(_))
-            );
-            state
-                .settings_to_copy(due.application, stub)
-                .filter(|_| is_new)
+            let is_new = matches!(state.deployment_scope(stub, name), Some(Scope::Workspace(_)));
+            state.settings_to_copy(due.application, stub).filter(|_| is_new)
         });
         match settings {
-            Some(settings) => self
-                .propose(Command::ChangeSettings(settings))
-                .await
-                .map(drop),
+            Some(settings) => self.propose(Command::ChangeSettings(settings)).await.map(drop),
             None => Ok(()),
         }
     }
@@ -165,36 +138,24 @@ impl Repositories {
         if is_deployed {
             return Ok(());
         }
-        self.complete(
-            self.context
-                .read(|state| state.define_preview(original, stub)),
-        )
-        .await
+        self.complete(self.context.read(|state| state.define_preview(original, stub))).await
     }
 
     /// Proposes a definition, and waits for its job.
     async fn complete(&self, define: Result<Define, Rejection>) -> Result<(), RetryReason> {
         let define = define.map_err(|refusal| RetryReason::Failed(refusal.message))?;
-        let pacemaker_core::command::Outcome::Job { job, .. } =
-            self.propose(Command::Define(define)).await?
-        else {
+        let pacemaker_core::command::Outcome::Job { job, .. } = self.propose(Command::Define(define)).await? else {
             return Ok(());
         };
-        let ended = self
-            .context
-            .replica
-            .wait_for(|state| state.job(job).filter(|job| job.state.is_final()).cloned())
-            .await;
+        let ended =
+            self.context.replica.wait_for(|state| state.job(job).filter(|job| job.state.is_final()).cloned()).await;
         if ended.state == JobState::Succeeded {
             return Ok(());
         }
-        let reason = ended.failure.map_or_else(
-            || "it was aborted".to_owned(),
-            |one| format!("{}\n{}", one.message, one.output_tail),
-        );
-        Err(RetryReason::Failed(format!(
-            "why: could not prepare the preview, or copy and scrub the data: {reason}"
-        )))
+        let reason = ended
+            .failure
+            .map_or_else(|| "it was aborted".to_owned(), |one| format!("{}\n{}", one.message, one.output_tail));
+        Err(RetryReason::Failed(format!("why: could not prepare the preview, or copy and scrub the data: {reason}")))
     }
 
     async fn change_settings(
@@ -215,9 +176,7 @@ impl Repositories {
     pub(super) fn owns_preview(&self, due: &DueFetch, stub: &WorkspaceStub) -> bool {
         self.context.read(|state| {
             let mut workspaces = state.workspaces().into_iter();
-            workspaces.any(|one| {
-                one.stub == *stub && one.tags.get(PREVIEW_OF) == Some(&due.application.0.into())
-            })
+            workspaces.any(|one| one.stub == *stub && one.tags.get(PREVIEW_OF) == Some(&due.application.0.into()))
         })
     }
 
@@ -238,9 +197,7 @@ impl Repositories {
             return Ok(());
         };
         let Some(application) = application else {
-            let command = Command::DeleteWorkspace(DeleteWorkspace {
-                workspace: stub.clone(),
-            });
+            let command = Command::DeleteWorkspace(DeleteWorkspace { workspace: stub.clone() });
             return self.propose(command).await.map(drop);
         };
         if is_connected {
@@ -250,34 +207,20 @@ impl Repositories {
                 repository: None,
             });
             self.propose(command).await?;
-        } else if application.versions.is_empty()
-            && self
+        } else if application.versions.is_empty() && self.context.read(State::protocol).supports(Feature::Previews) {
+            let blank = self
                 .context
-                .read(State::protocol)
-                .supports(Feature::Previews)
-        {
-            let blank = self.context.read(|state| {
-                state.define(
-                    stub,
-                    &application.name,
-                    Definition::default(),
-                    Operation::Edit,
-                )
-            });
-            self.propose(Command::Define(blank.map_err(RetryReason::Refused)?))
-                .await?;
+                .read(|state| state.define(stub, &application.name, Definition::default(), Operation::Edit));
+            self.propose(Command::Define(blank.map_err(RetryReason::Refused)?)).await?;
         } else if application.versions.is_empty() {
             let mut changes: BTreeMap<Option<InstanceTypeName>, SettingChanges> = BTreeMap::new();
             for (instance_type, variable, _) in application.settings().iter() {
                 let type_changes = changes.entry(instance_type.cloned()).or_default();
                 type_changes.insert(variable.clone(), None);
             }
-            self.change_settings(stub, &application.name, changes)
-                .await?;
+            self.change_settings(stub, &application.name, changes).await?;
         } else if application.busy_with().is_none() {
-            let command = Command::DeleteApplication(DeleteApplication {
-                application: application.id,
-            });
+            let command = Command::DeleteApplication(DeleteApplication { application: application.id });
             self.propose(command).await?;
         }
         Err(RetryReason::Removing)
@@ -287,9 +230,7 @@ impl Repositories {
 /// True if a workspace has a protected application. Users can put one into that of a preview, or tag theirs as one.
 fn has_protected(state: &State, stub: &WorkspaceStub) -> bool {
     let mut protected = state.protected();
-    protected.any(|application| {
-        state.workspace_scope(stub) == Some(Scope::Workspace(application.workspace))
-    })
+    protected.any(|application| state.workspace_scope(stub) == Some(Scope::Workspace(application.workspace)))
 }
 
 /// The name of a pull request's workspace: `shop-pr-12`, or `shop-test-pr-12` for the application in workspace `test`.

@@ -53,10 +53,7 @@ struct LastLook {
 
 impl RepositoryWatches {
     pub(crate) fn new(repositories: Repositories) -> Self {
-        Self {
-            repositories,
-            looks: Arc::default(),
-        }
+        Self { repositories, looks: Arc::default() }
     }
 
     async fn look(&self, id: ApplicationId, began: Generation) -> Duration {
@@ -70,11 +67,7 @@ impl RepositoryWatches {
             result: self.repositories.ask_forge(id, &repository, action).await,
             least_wait: Span::seconds(CHECKS.get().as_secs()),
         };
-        let mut usual = if look.result.error.is_none() {
-            Duration::ZERO
-        } else {
-            CHECKS.get()
-        };
+        let mut usual = if look.result.error.is_none() { Duration::ZERO } else { CHECKS.get() };
         let now = context.replica.now();
         if let Some(look) = context.read(|state| state.judge_look(id, &look, now))
             && let Err(error) = self.repositories.propose(Command::RecordLook(look)).await
@@ -82,10 +75,7 @@ impl RepositoryWatches {
             tracing::debug!(application = %id, %error, "could not record a look at a repository: the next one follows");
             usual = CHECKS.get();
         }
-        look.result
-            .retry_after
-            .map_or(usual, Duration::from_secs)
-            .min(PAUSE_MAX)
+        look.result.retry_after.map_or(usual, Duration::from_secs).min(PAUSE_MAX)
     }
 }
 
@@ -141,16 +131,12 @@ impl Repositories {
         repository: &Repository,
         action: ForgeAction,
     ) -> ForgeResult {
-        let reason = match timeout(TASK_TIMEOUT, self.run_forge_task(id, repository, action)).await
-        {
+        let reason = match timeout(TASK_TIMEOUT, self.run_forge_task(id, repository, action)).await {
             Ok(Ok(result)) => return result,
             Ok(Err(error)) => host::error_chain(&error),
             Err(_) => "the forge did not respond in time".to_owned(),
         };
-        ForgeResult {
-            error: Some(FetchError::new(reason)),
-            ..ForgeResult::default()
-        }
+        ForgeResult { error: Some(FetchError::new(reason)), ..ForgeResult::default() }
     }
 
     async fn run_forge_task(
@@ -168,11 +154,9 @@ impl Repositories {
             keys: secrets.ok_or_else(|| failed(KEYS_LOST))?.keys,
             forge: repository.watch.hook_forge,
         };
-        let request = serde_json::to_string(&ForgeTask { repository, action })
-            .map_err(|error| failed(&error.to_string()))?;
-        let (Some(workspace), Some(application)) = self
-            .context
-            .read(|state| state.scope_names(Scope::Application(id)))
+        let request =
+            serde_json::to_string(&ForgeTask { repository, action }).map_err(|error| failed(&error.to_string()))?;
+        let (Some(workspace), Some(application)) = self.context.read(|state| state.scope_names(Scope::Application(id)))
         else {
             return Err(RetryReason::Removing);
         };
@@ -183,12 +167,7 @@ impl Repositories {
             application,
             tools: Vec::new(),
         };
-        let ended = self
-            .one_offs
-            .run_task(task, stream::empty())
-            .await?
-            .finish()
-            .await;
+        let ended = self.one_offs.run_task(task, stream::empty()).await?.finish().await;
         serde_json::from_slice(&ended.output)
             .map_err(|_| failed("its task failed: a heart may have stopped, or run an older pm"))
     }

@@ -26,9 +26,7 @@ pub(crate) struct Attempts {
 
 impl Default for Attempts {
     fn default() -> Self {
-        Self {
-            refilled_at: Mutex::new(Instant::now()),
-        }
+        Self { refilled_at: Mutex::new(Instant::now()) }
     }
 }
 

@@ -66,10 +66,7 @@ impl Caller {
     pub(crate) fn author(&self) -> Option<Author> {
         match self {
             Self::User(user) => Some(user.author()),
-            Self::Node(identity) => Some(Author {
-                name: format!("node {}", identity.node),
-                address: None,
-            }),
+            Self::Node(identity) => Some(Author { name: format!("node {}", identity.node), address: None }),
             Self::Nobody | Self::AnyNode => None,
         }
     }
@@ -78,18 +75,11 @@ impl Caller {
     pub(crate) fn check_acts_for(&self, node: NodeId) -> ApiResult<()> {
         match self {
             Self::Node(identity) if identity.node != node => {
-                tracing::warn!(
-                    caller = identity.node.0,
-                    node = node.0,
-                    "refused a node that speaks for another one"
-                );
+                tracing::warn!(caller = identity.node.0, node = node.0, "refused a node that speaks for another one");
                 Err(Failure::denied(
                     "not_this_node",
                     "A node can only speak for itself.",
-                    format!(
-                        "The certificate belongs to node {}, not to node {node}.",
-                        identity.node
-                    ),
+                    format!("The certificate belongs to node {}, not to node {node}.", identity.node),
                 ))
             }
             Self::Nobody | Self::User(_) | Self::AnyNode | Self::Node(_) => Ok(()),
@@ -102,10 +92,7 @@ impl Caller {
             Self::Node(identity) => Failure::denied(
                 "forbidden",
                 "This node is not allowed to do that.",
-                format!(
-                    "Node {} does not have the role for this, or only administrators may do it.",
-                    identity.node
-                ),
+                format!("Node {} does not have the role for this, or only administrators may do it.", identity.node),
             ),
             Self::Nobody | Self::User(_) | Self::AnyNode => Failure::forbidden(),
         }

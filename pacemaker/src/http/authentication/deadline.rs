@@ -22,10 +22,7 @@ pub(super) enum Leader {
 }
 
 /// Waits for a handler. A busy machine gets a long time, but a pacemaker without a leader does not.
-pub(super) async fn limit<T>(
-    handler: impl Future<Output = T>,
-    leader: impl Fn() -> Leader,
-) -> ApiResult<T> {
+pub(super) async fn limit<T>(handler: impl Future<Output = T>, leader: impl Fn() -> Leader) -> ApiResult<T> {
     let mut handler = pin!(handler);
     let mut leaderless = 0;
     for _ in 0..ANSWER_SECONDS {
@@ -38,14 +35,10 @@ pub(super) async fn limit<T>(
             Leader::CutOff => LEADERLESS_SECONDS,
         };
         if leaderless == LEADERLESS_SECONDS {
-            return Err(timed_out(
-                "This pacemaker has no connection with a leader: see `pm cluster status`.",
-            ));
+            return Err(timed_out("This pacemaker has no connection with a leader: see `pm cluster status`."));
         }
     }
-    Err(timed_out(
-        "The cluster is busy, or its disk is slow. Try again in a moment.",
-    ))
+    Err(timed_out("The cluster is busy, or its disk is slow. Try again in a moment."))
 }
 
 fn timed_out(reason: &str) -> Failure {
@@ -67,9 +60,7 @@ mod tests {
     async fn outcome(seconds: u64, leader: fn(u64) -> Leader) -> (bool, u64) {
         let started = Instant::now();
         let handler = sleep_until(started + Duration::from_secs(seconds));
-        let is_answered = limit(handler, || leader(started.elapsed().as_secs()))
-            .await
-            .is_ok();
+        let is_answered = limit(handler, || leader(started.elapsed().as_secs())).await.is_ok();
         (is_answered, started.elapsed().as_secs())
     }
 

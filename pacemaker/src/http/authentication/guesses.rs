@@ -113,9 +113,9 @@ impl LoginThrottle {
     fn take_at(&self, user: &UserName, address: Option<IpAddr>, now: Instant) -> Option<Duration> {
         let mut counts = self.0.lock();
         let [user, address, both] = subjects(user, address);
-        let is_attacked = counts.get(&user).is_some_and(|failures| {
-            failures.is_recent(&user, now) && failures.count >= ATTACK_THRESHOLD
-        });
+        let is_attacked = counts
+            .get(&user)
+            .is_some_and(|failures| failures.is_recent(&user, now) && failures.count >= ATTACK_THRESHOLD);
         let free = if is_attacked { 1 } else { FREE_ATTEMPTS };
         let wait = wait_time(&counts, &both, free, now);
         let wait = wait.max(wait_time(&counts, &address, FREE_PER_ADDRESS, now));
@@ -140,9 +140,7 @@ type Counts = HashMap<Subject, FailedLogins>;
 
 /// How long the next attempt still has to wait.
 fn wait_time(counts: &Counts, subject: &Subject, free: u32, now: Instant) -> Option<Duration> {
-    let failures = counts
-        .get(subject)
-        .filter(|failures| failures.is_recent(subject, now))?;
+    let failures = counts.get(subject).filter(|failures| failures.is_recent(subject, now))?;
     let max_delay = match subject {
         Subject::Codes(_) => CODE_WAIT_MAX,
         Subject::User(_) | Subject::Address(_) | Subject::Both(..) => WAIT_MAX,
@@ -161,15 +159,10 @@ fn count(counts: &mut Counts, subjects: impl IntoIterator<Item = Subject>, now: 
         times.sort_unstable();
         let cutoff = times.get(ENTRIES_MAX / 10).copied().unwrap_or(now);
         // Otherwise, a flood of other names would reset the wait for codes. There is at most one such count per user.
-        counts.retain(|subject, failures| {
-            failures.last > cutoff || matches!(subject, Subject::Codes(_))
-        });
+        counts.retain(|subject, failures| failures.last > cutoff || matches!(subject, Subject::Codes(_)));
     }
     for subject in subjects {
-        let failures = counts.entry(subject.clone()).or_insert(FailedLogins {
-            count: 0,
-            last: now,
-        });
+        let failures = counts.entry(subject.clone()).or_insert(FailedLogins { count: 0, last: now });
         if !failures.is_recent(&subject, now) {
             failures.count = 0;
         }
@@ -202,11 +195,7 @@ fn to_result(wait: Option<Duration>) -> ApiResult<()> {
 
 fn subjects(user: &UserName, address: Option<IpAddr>) -> [Subject; 3] {
     let address = address.map(network);
-    [
-        Subject::User(user.clone()),
-        Subject::Address(address),
-        Subject::Both(user.clone(), address),
-    ]
+    [Subject::User(user.clone()), Subject::Address(address), Subject::Both(user.clone(), address)]
 }
 
 /// With IPv6, everyone has as many addresses as they like, so the network is counted.
@@ -266,9 +255,7 @@ mod tests {
         let throttle = LoginThrottle::default();
         let (ada, now) = (name("ada"), Instant::now());
         for last in 0..=200 {
-            let address = Some(IpAddr::V6(Ipv6Addr::new(
-                0x2001, 0xdb8, 0, last, 1, 2, 3, 4,
-            )));
+            let address = Some(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, last, 1, 2, 3, 4)));
             assert_eq!(throttle.take_at(&ada, address, now), None);
         }
         assert_eq!(throttle.take_at(&ada, OFFICE, now), None);
@@ -282,15 +269,13 @@ mod tests {
         let start = Instant::now();
 
         let seconds = (0..24 * 3600).map(|second| start + Duration::from_secs(second));
-        let waits =
-            seconds.map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now));
+        let waits = seconds.map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now));
         let allowed = waits.filter(Option::is_none).count();
 
         assert!((96..115).contains(&allowed), "{allowed} attempts in a day");
         let next_day = start + Duration::from_secs(26 * 3600);
         let burst = (0..600).map(|second| next_day + Duration::from_secs(second));
-        let waits =
-            burst.map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now));
+        let waits = burst.map(|now| throttle.take_one(Subject::Codes(name("ada")), FREE_ATTEMPTS, now));
         assert_eq!(waits.filter(Option::is_none).count(), 1);
     }
 
@@ -304,9 +289,6 @@ mod tests {
             throttle.take_at(&name(&format!("p{number}")), address, now);
         }
         let count = throttle.0.lock().len();
-        assert!(
-            (ENTRIES_MAX / 2..ENTRIES_MAX + 3).contains(&count),
-            "{count}"
-        );
+        assert!((ENTRIES_MAX / 2..ENTRIES_MAX + 3).contains(&count), "{count}");
     }
 }

@@ -19,19 +19,12 @@ pub(super) enum Resource {
 pub(super) fn from_path(state: &State, route: &str, path: &str) -> Resource {
     for (name, value) in route.split('/').zip(path.split('/')) {
         let scope = match name {
-            "{application}" => value
-                .parse()
-                .ok()
-                .filter(|id| state.applications().contains_key(id))
-                .map(Scope::Application),
-            "{workspace}" => WorkspaceStub::parse(value)
-                .ok()
-                .and_then(|stub| state.workspace_scope(&stub)),
+            "{application}" => {
+                value.parse().ok().filter(|id| state.applications().contains_key(id)).map(Scope::Application)
+            }
+            "{workspace}" => WorkspaceStub::parse(value).ok().and_then(|stub| state.workspace_scope(&stub)),
             "{job}" => value.parse().ok().and_then(|job| state.job_scope(job)),
-            "{instance}" => value
-                .parse()
-                .ok()
-                .and_then(|instance| state.instance_scope(instance)),
+            "{instance}" => value.parse().ok().and_then(|instance| state.instance_scope(instance)),
             "{run}" => value.parse().ok().and_then(|run| state.run_scope(run)),
             _ => continue,
         };

@@ -35,18 +35,13 @@ pub(crate) struct User {
 impl User {
     /// The holder of the token with this SHA-256; none if it is unknown or belongs to a node.
     pub(super) fn from_token(state: &State, hash: &str, address: Option<IpAddr>) -> Option<Self> {
-        Some(Self {
-            hash: Secret::new(hash.to_owned()),
-            holder: state.holder(hash)?,
-            address,
-        })
+        Some(Self { hash: Secret::new(hash.to_owned()), holder: state.holder(hash)?, address })
     }
 
     /// True while the token is neither revoked nor expired, and has not lost any of its rights.
     pub(super) fn counts(&self, state: &State) -> bool {
         let now = state.holder(self.hash.reveal());
-        now.is_some_and(|now| now.rights.includes(&self.holder.rights))
-            && !self.has_expired(wall_clock())
+        now.is_some_and(|now| now.rights.includes(&self.holder.rights)) && !self.has_expired(wall_clock())
     }
 
     pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
@@ -55,19 +50,11 @@ impl User {
 
     /// The author to record with a change.
     pub(crate) fn author(&self) -> Author {
-        Author {
-            name: self.holder.name.clone(),
-            address: self.address,
-        }
+        Author { name: self.holder.name.clone(), address: self.address }
     }
 
     /// The refusal that names the missing role, and the roles that the user has.
-    pub(crate) fn missing_role(
-        &self,
-        state: &State,
-        role: UserRole,
-        scope: Option<Scope>,
-    ) -> Failure {
+    pub(crate) fn missing_role(&self, state: &State, role: UserRole, scope: Option<Scope>) -> Failure {
         let wanted = scope.map_or_else(String::new, |scope| state.describe_scope(scope));
         let grants = self.holder.rights.grants.iter().take(ROLES_NAMED);
         let roles = grants.map(|grant| {
@@ -80,15 +67,11 @@ impl User {
         let subject = match &self.holder.user {
             Some(_) if self.holder.is_login => format!("`{name}` has {roles}"),
             Some(user) => {
-                format!(
-                    "the token `{name}` has {roles}, and can do no more than `{user}`, who created it"
-                )
+                format!("the token `{name}` has {roles}, and can do no more than `{user}`, who created it")
             }
             None => format!("the token `{name}` has {roles}"),
         };
-        Failure::token_forbids(format!(
-            "This needs the role `{role}`{wanted}, but {subject}."
-        ))
+        Failure::token_forbids(format!("This needs the role `{role}`{wanted}, but {subject}."))
     }
 }
 

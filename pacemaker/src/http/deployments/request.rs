@@ -42,8 +42,7 @@ pub(super) struct Submission {
 
 /// The digest by which a repeated request is recognized.
 pub(super) fn id_of(request: &impl Serialize) -> ApiResult<Digest> {
-    let bytes = serde_json::to_vec(request)
-        .map_err(|error| Failure::internal("reading a request", &error))?;
+    let bytes = serde_json::to_vec(request).map_err(|error| Failure::internal("reading a request", &error))?;
     Ok(Digest::of(&bytes))
 }
 
@@ -55,11 +54,7 @@ impl Submission {
         check_observation(project.observation.as_ref())?;
         let settings = sealed(api, &project.settings)?;
         let imports = sealed(api, &project.imports)?;
-        let values: Vec<_> = settings
-            .iter()
-            .chain(&imports)
-            .map(|setting| &setting.sealed)
-            .collect();
+        let values: Vec<_> = settings.iter().chain(&imports).map(|setting| &setting.sealed).collect();
         Ok(Self {
             id: id_of(&(&body, values))?,
             workspace: body.workspace,
@@ -76,11 +71,7 @@ impl Submission {
             },
             options: DeploymentOptions {
                 update_tools: None,
-                source: if body.unless_unchanged {
-                    CodeSource::ChangedUpload
-                } else {
-                    CodeSource::Upload
-                },
+                source: if body.unless_unchanged { CodeSource::ChangedUpload } else { CodeSource::Upload },
                 promote: body.promote,
                 clean: body.clean,
                 backup: body.backup,
@@ -91,10 +82,7 @@ impl Submission {
                 observation: project.observation,
                 is_observed_by_caller: false,
             },
-            plan: masked(
-                project.plan,
-                project.settings.iter().chain(&project.imports),
-            ),
+            plan: masked(project.plan, project.settings.iter().chain(&project.imports)),
             confirms: body.confirms,
         })
     }
@@ -140,9 +128,7 @@ async fn read_manifest(text: &str) -> ApiResult<CheckedManifest> {
 }
 
 fn check_observation(observation: Option<&Observation>) -> ApiResult<()> {
-    let guessed = observation
-        .into_iter()
-        .flat_map(|observation| &observation.guessed_paths);
+    let guessed = observation.into_iter().flat_map(|observation| &observation.guessed_paths);
     if guessed.map(String::len).sum::<usize>() > GUESSED_PATHS_MAX_BYTES {
         let reason = format!("The guessed paths may have at most {GUESSED_PATHS_MAX_BYTES} bytes.");
         return Err(Failure::bad_request("limit_exceeded", reason));
@@ -152,9 +138,7 @@ fn check_observation(observation: Option<&Observation>) -> ApiResult<()> {
 
 fn check_services(suggested: &[SuggestedService]) -> ApiResult<()> {
     let variables = suggested.iter().flat_map(|service| &service.env);
-    let bytes: usize = variables
-        .map(|(name, template)| name.as_str().len() + template.len())
-        .sum();
+    let bytes: usize = variables.map(|(name, template)| name.as_str().len() + template.len()).sum();
     if suggested.len() > SERVICES_MAX || bytes > SERVICE_VARIABLES_MAX_BYTES {
         let reason = format!(
             "At most {SERVICES_MAX} services can be suggested, with {SERVICE_VARIABLES_MAX_BYTES} bytes of variables."
@@ -171,8 +155,7 @@ fn sealed(api: &Api, changes: &[SettingChange]) -> ApiResult<Vec<NewSetting>> {
     }
     let settings = changes.iter().map(|change| {
         let value = change.value.as_ref();
-        let value = value
-            .ok_or_else(|| invalid(format!("A deployment cannot unset `{}`.", change.name)))?;
+        let value = value.ok_or_else(|| invalid(format!("A deployment cannot unset `{}`.", change.name)))?;
         Ok(NewSetting {
             instance_type: change.instance_type.clone(),
             name: change.name.clone(),
@@ -184,18 +167,11 @@ fn sealed(api: &Api, changes: &[SettingChange]) -> ApiResult<Vec<NewSetting>> {
 }
 
 /// The plan without the secrets that come with it, which a command in the project's files may contain too.
-fn masked<'a>(
-    mut plan: Vec<PlanItem>,
-    settings: impl Iterator<Item = &'a SettingChange>,
-) -> Vec<PlanItem> {
+fn masked<'a>(mut plan: Vec<PlanItem>, settings: impl Iterator<Item = &'a SettingChange>) -> Vec<PlanItem> {
     plan.truncate(PLAN_ITEMS_MAX);
     let secrets = settings.filter(|setting| setting.is_secret);
-    let secrets = secrets.filter_map(|setting| {
-        Some(texts_to_mask(
-            setting.name.as_str(),
-            setting.value.as_ref()?.reveal(),
-        ))
-    });
+    let secrets =
+        secrets.filter_map(|setting| Some(texts_to_mask(setting.name.as_str(), setting.value.as_ref()?.reveal())));
     for secret in secrets.flatten().take(SETTINGS_MAX) {
         for item in plan.iter_mut().filter(|item| item.text.contains(&secret)) {
             item.text = item.text.replace(&secret, MASK);

@@ -41,9 +41,7 @@ pub(super) fn secrets_of(application: &Application, sealer: &Sealer) -> Vec<Stri
 pub(super) fn mask(entries: Entries, secrets: Vec<String>, pattern: Pattern) -> Entries {
     let masked = entries.filter_map(move |mut entry| {
         let is_wanted = match &mut entry {
-            LogEntry::Line(line) => {
-                !mask_request(line, &secrets) || pattern.matches(line.line.as_bytes())
-            }
+            LogEntry::Line(line) => !mask_request(line, &secrets) || pattern.matches(line.line.as_bytes()),
             LogEntry::Warning { .. } => true,
         };
         ready(is_wanted.then_some(entry))
@@ -57,12 +55,8 @@ fn mask_request(line: &mut LogLine, secrets: &[String]) -> bool {
         return false;
     };
     let hide = |path: &str| {
-        let found = secrets
-            .iter()
-            .filter(|secret| path.contains(secret.as_str()));
-        found.fold(path.to_owned(), |path, secret| {
-            path.replace(secret.as_str(), MASK)
-        })
+        let found = secrets.iter().filter(|secret| path.contains(secret.as_str()));
+        found.fold(path.to_owned(), |path, secret| path.replace(secret.as_str(), MASK))
     };
     let mut path = hide(&request.path);
     if let Some(decoded) = url_path::decode(&path).filter(|decoded| hide(decoded) != *decoded) {
@@ -72,9 +66,7 @@ fn mask_request(line: &mut LogLine, secrets: &[String]) -> bool {
         return false;
     }
     let printable = |path: &str| path.replace(char::is_control, "?");
-    line.line = line
-        .line
-        .replace(&printable(&request.path), &printable(&path));
+    line.line = line.line.replace(&printable(&request.path), &printable(&path));
     request.path = printable(&path);
     true
 }
@@ -104,7 +96,8 @@ mod tests {
     use super::*;
 
     fn request(path: &str) -> LogEntry {
-        let request = json!({ "remote": "", "method": "GET", "path": path, "status": 200, "bytes_out": 0, "duration_us": 1 });
+        let request =
+            json!({ "remote": "", "method": "GET", "path": path, "status": 200, "bytes_out": 0, "duration_us": 1 });
         LogEntry::Line(Box::new(LogLine {
             line: format!("GET shop{path} status=200"),
             request: Some(serde_json::from_value(request).unwrap()),
@@ -114,11 +107,7 @@ mod tests {
 
     fn search(paths: [&str; 3], grep: &str) -> Entries {
         let entries = stream::iter(paths.map(request)).boxed();
-        mask(
-            entries,
-            vec!["47:sesame".to_owned()],
-            Pattern::new(Some(grep)).unwrap(),
-        )
+        mask(entries, vec!["47:sesame".to_owned()], Pattern::new(Some(grep)).unwrap())
     }
 
     #[tokio::test]
@@ -127,10 +116,7 @@ mod tests {
 
         let found: Vec<_> = search(paths, "hook").collect().await;
 
-        assert_eq!(
-            found,
-            ["/hook/•••", "/hook/•••", "/hook/a%20b"].map(request)
-        );
+        assert_eq!(found, ["/hook/•••", "/hook/•••", "/hook/a%20b"].map(request));
     }
 
     #[tokio::test]

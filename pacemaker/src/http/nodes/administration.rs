@@ -11,9 +11,7 @@ use common::id::NodeId;
 use common::node::NodeState;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
-use pacemaker_core::command::{
-    Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, UndrainNode,
-};
+use pacemaker_core::command::{Command, DrainForShutdown, DrainNode, ReadmitNode, RemoveNode, UndrainNode};
 use pacemaker_core::node_reports::NodeReports;
 
 use crate::consensus::membership::RemoveError;
@@ -40,13 +38,7 @@ pub(super) fn endpoints() -> Vec<Route> {
 
 async fn view(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<NodeView> {
     let id = call.path;
-    let found = api.read(|state| {
-        Some((
-            state.node(id)?.clone(),
-            state.instances_on(id),
-            state.only_copies(id),
-        ))
-    });
+    let found = api.read(|state| Some((state.node(id)?.clone(), state.instances_on(id), state.only_copies(id))));
     let (node, instances, data) = found.ok_or_else(|| missing(id))?;
     // Without a leader, the rest can still be shown.
     let reports = api.leader.node_reports().await.ok();
@@ -92,16 +84,12 @@ async fn undrain(api: Arc<Api>, call: Call<NodeId>) -> ApiResult<()> {
     api.submit(call.key.once(command)).await
 }
 
-async fn shutdown(
-    api: Arc<Api>,
-    call: Call<(), NoQuery, ShutdownNotice>,
-) -> ApiResult<ShutdownProgress> {
+async fn shutdown(api: Arc<Api>, call: Call<(), NoQuery, ShutdownNotice>) -> ApiResult<ShutdownProgress> {
     let node = call.body.node;
     call.caller.check_acts_for(node)?;
     // A pacemaker that is cut off would report the same instances forever, and delay the shutdown.
     api.proposer.barrier().await?;
-    let (was_draining, has_others) =
-        api.read(|state| (state.is_draining(node), state.has_other_serving_node(node)));
+    let (was_draining, has_others) = api.read(|state| (state.is_draining(node), state.has_other_serving_node(node)));
     if has_others && !was_draining {
         let command = Command::DrainForShutdown(DrainForShutdown { node });
         api.propose(call.key.once(command)).await?;
@@ -136,9 +124,7 @@ async fn remove(api: Arc<Api>, call: Call<NodeId, NodeRemoval>) -> ApiResult<()>
         return Err(Failure::conflict(
             "node_in_group",
             "The node is a running pacemaker.",
-            format!(
-                "Node {node} is a running pacemaker. Remove it from the group first: `pm cluster remove {node}`."
-            ),
+            format!("Node {node} is a running pacemaker. Remove it from the group first: `pm cluster remove {node}`."),
         ));
     }
     if removal_check && !loses_data {

@@ -14,24 +14,12 @@ use crate::http::log_drains::SEALED_URL;
 use crate::nodes::one_off::SEALED_COMMAND;
 
 /// The environment of an instance or a build: variables, the names of those that are secret, and credentials.
-type Environment<'a> = (
-    &'a mut BTreeMap<String, String>,
-    &'a mut BTreeSet<String>,
-    &'a mut ServiceCredentials,
-);
+type Environment<'a> = (&'a mut BTreeMap<String, String>, &'a mut BTreeSet<String>, &'a mut ServiceCredentials);
 
 /// Opens the secrets for the node that the assignment is for, and masks them for people.
-pub(super) fn disclose(
-    mut assignment: Assignment,
-    caller: &Caller,
-    sealer: &Sealer,
-) -> ApiResult<Assignment> {
+pub(super) fn disclose(mut assignment: Assignment, caller: &Caller, sealer: &Sealer) -> ApiResult<Assignment> {
     for instance in &mut assignment.instances {
-        references::resolve_application(
-            &mut instance.env,
-            &instance.secrets,
-            &instance.subject.urls,
-        );
+        references::resolve_application(&mut instance.env, &instance.secrets, &instance.subject.urls);
     }
     for build in &mut assignment.builds {
         references::resolve_application(&mut build.env, &build.secrets, &build.subject.urls);
@@ -91,8 +79,7 @@ fn redact(assignment: &mut Assignment) {
             };
             credentials::replace(&mut known, |name, value| {
                 let text = value.as_str().unwrap_or_default();
-                let is_secret =
-                    value.get(SEALED).is_some() || !texts_to_mask(name, text).is_empty();
+                let is_secret = value.get(SEALED).is_some() || !texts_to_mask(name, text).is_empty();
                 is_secret.then(|| MASK.into())
             });
             *service = Hidden::new(Value::Object(known));

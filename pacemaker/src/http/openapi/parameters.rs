@@ -3,14 +3,11 @@
 //! A name means the same everywhere in the API, so its type is defined only once, here.
 
 use common::api::logs::LOG_TIMES;
-use common::api::{
-    DRAINING, IDEMPOTENCY_KEY, LOG_END, LOG_OFFSET, STALE, UPLOAD_LENGTH, UPLOAD_OFFSET,
-    VersionAction,
-};
+use common::api::{DRAINING, IDEMPOTENCY_KEY, LOG_END, LOG_OFFSET, STALE, UPLOAD_LENGTH, UPLOAD_OFFSET, VersionAction};
 use common::digest::Digest;
 use common::id::{
-    ApplicationId, ApplicationName, ChannelId, HostPattern, InstanceId, JobId, LogDrainId, NodeId,
-    PluginName, RunId, ServiceName, TokenId, VersionNumber, WorkspaceStub,
+    ApplicationId, ApplicationName, ChannelId, HostPattern, InstanceId, JobId, LogDrainId, NodeId, PluginName, RunId,
+    ServiceName, TokenId, VersionNumber, WorkspaceStub,
 };
 use common::toolchain::tools::TOOLS;
 use common::user::UserName;
@@ -22,10 +19,7 @@ use crate::http::extract::KEY_MAX_CHARACTERS;
 use crate::http::openapi::schemas::without_links;
 
 /// All parameters of an endpoint.
-pub(super) fn parameters(
-    endpoint: &EndpointDeclaration,
-    generator: &mut SchemaGenerator,
-) -> Vec<Value> {
+pub(super) fn parameters(endpoint: &EndpointDeclaration, generator: &mut SchemaGenerator) -> Vec<Value> {
     let names = endpoint.path.split('/');
     let names = names.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let mut parameters: Vec<Value> = names
@@ -109,10 +103,7 @@ pub(super) fn describe_header(name: &str) -> Value {
             number(),
         ),
         UPLOAD_LENGTH => ("The size of the whole package in bytes.", number()),
-        LOG_OFFSET => (
-            "The offset after the last byte of the log that was sent: where to continue.",
-            number(),
-        ),
+        LOG_OFFSET => ("The offset after the last byte of the log that was sent: where to continue.", number()),
         LOG_TIMES => (
             "In the request: the most times that the response may have; it is cut to fit. In the response: \
              `OFFSET:MILLISECONDS` pairs with commas, each relative to the one before, for the lines from that offset on.",
@@ -122,20 +113,13 @@ pub(super) fn describe_header(name: &str) -> Value {
             "`true` if the log was sent to its end and will not grow; otherwise missing.",
             json!({ "type": "boolean" }),
         ),
-        STALE => (
-            "Present if the answer may lack the latest changes, because there is no leader; says so in words.",
-            text(),
-        ),
-        DRAINING => (
-            "`true` while an administrator drains the node; otherwise missing.",
-            json!({ "type": "boolean" }),
-        ),
+        STALE => {
+            ("Present if the answer may lack the latest changes, because there is no leader; says so in words.", text())
+        }
+        DRAINING => ("`true` while an administrator drains the node; otherwise missing.", json!({ "type": "boolean" })),
         "range" => ("`bytes=N-`: from byte N to the end.", text()),
         "content-range" => ("`bytes N-LAST/SIZE`.", text()),
-        "retry-after" => (
-            "With a status of 503: the seconds after which to try again.",
-            number(),
-        ),
+        "retry-after" => ("With a status of 503: the seconds after which to try again.", number()),
         _ => ("", text()),
     };
     json!({ "description": description, "schema": schema })

@@ -21,11 +21,7 @@ fn list_texts(schema: &mut Schema) {
     let Some(texts) = choices.iter().map(text_of).collect::<Option<Vec<_>>>() else {
         return;
     };
-    let mut description = schema
-        .get("description")
-        .and_then(Value::as_str)
-        .unwrap_or_default()
-        .to_owned();
+    let mut description = schema.get("description").and_then(Value::as_str).unwrap_or_default().to_owned();
     description.push('\n');
     for (text, choice) in texts.iter().zip(choices) {
         let doc = choice.get("description").and_then(Value::as_str);

@@ -10,10 +10,7 @@ fn every_reference_in_the_document_resolves() {
     let text = DOCUMENT.to_string();
     for part in text.split("\"#/").skip(1) {
         let (pointer, _) = part.split_once('"').unwrap();
-        assert!(
-            DOCUMENT.pointer(&format!("/{pointer}")).is_some(),
-            "{pointer}"
-        );
+        assert!(DOCUMENT.pointer(&format!("/{pointer}")).is_some(), "{pointer}");
     }
 }
 
@@ -39,10 +36,7 @@ fn every_declared_endpoint_is_served() {
                 count += 1;
                 let methods = documented.get(path);
                 let is_served = methods.is_some_and(|methods| methods.get(method).is_some());
-                assert!(
-                    is_served,
-                    "{method} {path} is declared, but not in http/table.rs"
-                );
+                assert!(is_served, "{method} {path} is declared, but not in http/table.rs");
             }
         }
     }
@@ -66,12 +60,7 @@ fn operations_have_unique_names_and_typed_parameters() {
             }
         }
     }
-    for name in [
-        "delete_application",
-        "put_package",
-        "get_job_log",
-        "get_readyz",
-    ] {
+    for name in ["delete_application", "put_package", "get_job_log", "get_readyz"] {
         assert!(names.contains(name), "{name} of {names:?}");
     }
 }
@@ -104,11 +93,7 @@ fn upload_headers_and_name_parameters_are_documented_correctly() {
 fn released_api_is_still_supported() {
     for released in testing::Released::ALL {
         let old = serde_json::from_str(&released.text("openapi.json").unwrap()).unwrap();
-        let mut comparison = Comparison {
-            old: &old,
-            new: &DOCUMENT,
-            missing: Vec::new(),
-        };
+        let mut comparison = Comparison { old: &old, new: &DOCUMENT, missing: Vec::new() };
         comparison.paths();
         assert_eq!(comparison.missing, [""; 0], "offered by {released:?}");
     }
@@ -150,12 +135,7 @@ impl Comparison<'_> {
         for name in names(old).difference(&names(new)) {
             self.missing.push(format!("{at}, {name}"));
         }
-        self.content(
-            &old["requestBody"],
-            &new["requestBody"],
-            Direction::Request,
-            at,
-        );
+        self.content(&old["requestBody"], &new["requestBody"], Direction::Request, at);
         for (status, response) in old["responses"].as_object().unwrap() {
             let now = &new["responses"][status];
             if now.is_null() {
@@ -178,13 +158,7 @@ impl Comparison<'_> {
         }
     }
 
-    fn schema(
-        &mut self,
-        (old, new): (&Value, &Value),
-        direction: Direction,
-        at: &str,
-        depth: usize,
-    ) {
+    fn schema(&mut self, (old, new): (&Value, &Value), direction: Direction, at: &str, depth: usize) {
         /// Deeper than any schema that does not contain itself.
         const DEPTH_MAX: usize = 24;
         let (old, new) = (resolve(self.old, old), resolve(self.new, new));
@@ -196,9 +170,7 @@ impl Comparison<'_> {
         }
         let required = |schema: &Value| -> BTreeSet<String> {
             let names = schema["required"].as_array().into_iter().flatten();
-            names
-                .map(|name| name.as_str().unwrap().to_owned())
-                .collect()
+            names.map(|name| name.as_str().unwrap().to_owned()).collect()
         };
         let (old_required, new_required) = (required(old), required(new));
         let changed = match direction {
@@ -206,8 +178,7 @@ impl Comparison<'_> {
             Direction::Answer => old_required.difference(&new_required),
         };
         for name in changed {
-            self.missing
-                .push(format!("{at}.{name} is required in one only"));
+            self.missing.push(format!("{at}.{name} is required in one only"));
         }
         for (name, property) in old["properties"].as_object().into_iter().flatten() {
             let at = format!("{at}.{name}");
@@ -217,12 +188,7 @@ impl Comparison<'_> {
             }
         }
         for part in ["items", "additionalProperties"] {
-            self.schema(
-                (&old[part], &new[part]),
-                direction,
-                &format!("{at}[]"),
-                depth + 1,
-            );
+            self.schema((&old[part], &new[part]), direction, &format!("{at}[]"), depth + 1);
         }
         for (index, one) in old["anyOf"].as_array().into_iter().flatten().enumerate() {
             self.schema((one, &new["anyOf"][index]), direction, at, depth + 1);

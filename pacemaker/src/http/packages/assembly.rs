@@ -37,10 +37,7 @@ pub(super) async fn source(api: Arc<Api>, call: Call<ApplicationId>) -> ApiResul
         Some(versions.values().next_back()?.source.digest.clone())
     });
     let Some(package) = newest else {
-        return Err(Failure::not_found(
-            "package_not_found",
-            "The application has no source yet.",
-        ));
+        return Err(Failure::not_found("package_not_found", "The application has no source yet."));
     };
     let file = open(&api, &package).await?;
     let parts = pacemaker_raft::thread::spawn_blocking(move || parts_of(file)).await;
@@ -77,12 +74,8 @@ pub(super) async fn assemble(
         return Err(not_found(&recipe.base, 0));
     }
     let sent = recipe.sent();
-    let assembly = Assembly {
-        base: open(&api, &recipe.base).await?.into(),
-        chunks: recipe.pieces.into(),
-        body,
-        buffered,
-    };
+    let assembly =
+        Assembly { base: open(&api, &recipe.base).await?.into(), chunks: recipe.pieces.into(), body, buffered };
     // The garbage collector must not delete the package between its last byte and the log entry.
     let gc_guard = api.packages.store.pin(&digest);
     let assembled = Box::pin(stream::try_unfold(assembly, async |mut assembly| {
@@ -91,12 +84,8 @@ pub(super) async fn assemble(
     }));
     let file = incoming(&api, &caller, &digest).await;
     let uploader = caller.author().filter(|_| !file.is_shared());
-    let received = api
-        .packages
-        .store
-        .receive(file, 0, total, assembled)
-        .await
-        .map_err(|error| refusal(error, total))?;
+    let received =
+        api.packages.store.receive(file, 0, total, assembled).await.map_err(|error| refusal(error, total))?;
     api.metrics.package_bytes_received.inc_by(sent);
     commit(&api, digest, received, uploader).await?;
     drop(gc_guard);
@@ -104,23 +93,17 @@ pub(super) async fn assemble(
 }
 
 fn invalid(reason: &str) -> Failure {
-    Failure::bad_request(
-        "recipe_invalid",
-        format!("The recipe is not valid: {reason}."),
-    )
+    Failure::bad_request("recipe_invalid", format!("The recipe is not valid: {reason}."))
 }
 
 /// The first line of a body, and the bytes that arrived after it.
-async fn read_recipe<E>(
-    body: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin),
-) -> ApiResult<(Recipe, Bytes)> {
+async fn read_recipe<E>(body: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin)) -> ApiResult<(Recipe, Bytes)> {
     let mut buffered = BytesMut::new();
     loop {
         if let Some(end) = buffered.iter().position(|byte| *byte == b'\n') {
             let line = buffered.split_to(end + 1);
             let recipe = serde_json::from_slice(&line);
-            let recipe =
-                recipe.map_err(|_| invalid("it does not match its schema in /v1/openapi.json"))?;
+            let recipe = recipe.map_err(|_| invalid("it does not match its schema in /v1/openapi.json"))?;
             return Ok((recipe, buffered.freeze()));
         }
         if buffered.len() > RECIPE_MAX_BYTES {

@@ -23,10 +23,7 @@ pub(super) fn fetch_failed(error: &io::Error, package: &PackageReference) -> Fai
         ),
         Some(FetchError::Unreachable | FetchError::Unkept(_)) | None => Failure::unavailable(
             "package_unavailable",
-            format!(
-                "Package {} is not on this pacemaker's disk and could not be fetched: {error}.",
-                package.digest
-            ),
+            format!("Package {} is not on this pacemaker's disk and could not be fetched: {error}.", package.digest),
         ),
     }
 }
@@ -53,7 +50,8 @@ pub(super) fn push_failed(error: &PushError, package: &PackageReference) -> Fail
 pub(super) fn refusal(error: ReceiveError, total: u64) -> Failure {
     let offset = HeaderName::from_static(UPLOAD_OFFSET);
     match error {
-        ReceiveError::Offset(length) => Failure::conflict("offset_mismatch",
+        ReceiveError::Offset(length) => Failure::conflict(
+            "offset_mismatch",
             "The upload does not continue at this offset.",
             format!("{length} of {total} bytes have arrived; continue from there."),
         )
@@ -62,9 +60,12 @@ pub(super) fn refusal(error: ReceiveError, total: u64) -> Failure {
             "upload_too_long",
             format!("The upload is longer than the announced {announced} bytes, and was deleted."),
         ),
-        ReceiveError::Mismatch { found } => Failure::unprocessable("digest_mismatch",
+        ReceiveError::Mismatch { found } => Failure::unprocessable(
+            "digest_mismatch",
             "The upload does not match its digest.",
-            format!("The upload has the SHA-256 {found}, which is not that of the package, and was deleted. Upload it again from the start."),
+            format!(
+                "The upload has the SHA-256 {found}, which is not that of the package, and was deleted. Upload it again from the start."
+            ),
         ),
         ReceiveError::BrokenOff { length } => Failure::bad_request(
             "upload_broken_off",
@@ -78,9 +79,7 @@ pub(super) fn refusal(error: ReceiveError, total: u64) -> Failure {
             "The pacemaker's disk is too full.",
             format!("{shortage}; make room there and try again."),
         ),
-        ReceiveError::Unflushed(error) | ReceiveError::Io(error) => {
-            Failure::internal("storing a package", &error)
-        }
+        ReceiveError::Unflushed(error) | ReceiveError::Io(error) => Failure::internal("storing a package", &error),
     }
 }
 

@@ -74,15 +74,8 @@ pub(crate) async fn middleware(
     }
     // A protection may have begun a moment ago, through another pacemaker.
     guard.api.catch_up().await;
-    let is_root = |state: &State| {
-        caller
-            .token()
-            .is_some_and(|token| state.is_restore_token(token))
-    };
-    if guard
-        .api
-        .read(|state| !state.has_protection() || is_root(state))
-    {
+    let is_root = |state: &State| caller.token().is_some_and(|token| state.is_restore_token(token));
+    if guard.api.read(|state| !state.has_protection() || is_root(state)) {
         return Ok(next.run(request).await);
     }
     let has_json = matches!(guard.endpoint.body, BodyShape::Json(_));
@@ -93,10 +86,7 @@ pub(crate) async fn middleware(
     };
     let points = guard.admit(&request, &caller, needs).await?;
     let mut response = next.run(Request::from_parts(request.parts, body)).await;
-    for point in points
-        .iter()
-        .filter_map(|text| HeaderValue::try_from(text).ok())
-    {
+    for point in points.iter().filter_map(|text| HeaderValue::try_from(text).ok()) {
         response.headers_mut().append(RETURN_POINT, point);
     }
     Ok(response)
@@ -111,44 +101,29 @@ impl Guard {
             Policy::Writes => {
                 let reach = |id| api.read(|state| state.protected_within_reach(id));
                 let ids = request.application().map(reach).unwrap_or_default();
-                let point = NeededPoint {
-                    depth: PointDepth::Exact,
-                    summary: None,
-                };
+                let point = NeededPoint { depth: PointDepth::Exact, summary: None };
                 needs.points = ids.into_iter().map(|id| (id, point.clone())).collect();
             }
             Policy::Defines => {
                 let id = api.read(|state| state.protected_owner(request.defined_application()?));
-                let point = NeededPoint {
-                    depth: PointDepth::Definition,
-                    summary: None,
-                };
+                let point = NeededPoint { depth: PointDepth::Definition, summary: None };
                 needs.points.extend(id.map(|id| (id, point)));
             }
             // `pm cluster bucket` repeats this request when its next one has been approved.
-            Policy::Waits(Subject::Bucket)
-                if request
-                    .body()
-                    .is_some_and(|body| buckets::is_current(api, body)) => {}
+            Policy::Waits(Subject::Bucket) if request.body().is_some_and(|body| buckets::is_current(api, body)) => {}
             Policy::Waits(subject) => {
                 let now = api.replica.now();
                 needs.approval = api.read(|state| request.concerns(subject, state, now));
             }
             Policy::Compared => {
-                let (points, after, comparison) =
-                    comparison::try_out(api, request.copy(), next).await?;
+                let (points, after, comparison) = comparison::try_out(api, request.copy(), next).await?;
                 needs.points = points;
                 let mut warnings = comparison.iter().filter(|effect| effect.needs_consent());
                 needs.approval = warnings.find_map(|effect| {
-                    let Scope::Application(id) =
-                        after.deployment_scope(&effect.workspace, &effect.application)?
-                    else {
+                    let Scope::Application(id) = after.deployment_scope(&effect.workspace, &effect.application)? else {
                         return None;
                     };
-                    let reason = format!(
-                        "`{}` is protected, and the change has a warning",
-                        effect.application
-                    );
+                    let reason = format!("`{}` is protected, and the change has a warning", effect.application);
                     Some((Scope::Application(after.protected_owner(id)?), reason))
                 });
                 needs.comparison = Some(comparison);
@@ -158,25 +133,13 @@ impl Guard {
     }
 
     /// Makes the points and uses the approval that a request needs, or refuses it. Returns the points in words.
-    async fn admit(
-        &self,
-        request: &GuardedRequest,
-        caller: &Caller,
-        mut needs: Needs,
-    ) -> ApiResult<Vec<String>> {
-        let own_key = self
-            .endpoint
-            .takes_key
-            .then(|| request.parts.headers.get(IDEMPOTENCY_KEY));
-        let own_key = own_key
-            .flatten()
-            .map(|key| Digest::of(key.as_bytes()).to_string());
+    async fn admit(&self, request: &GuardedRequest, caller: &Caller, mut needs: Needs) -> ApiResult<Vec<String>> {
+        let own_key = self.endpoint.takes_key.then(|| request.parts.headers.get(IDEMPOTENCY_KEY));
+        let own_key = own_key.flatten().map(|key| Digest::of(key.as_bytes()).to_string());
         let key = own_key.clone().or_else(random_key);
         let repetition = UseApproval {
             fingerprint: request.fingerprint(caller.token(), needs.comparison.as_deref()),
-            key: key.ok_or_else(|| {
-                Failure::unavailable("not_ready", "Could not generate random bytes.")
-            })?,
+            key: key.ok_or_else(|| Failure::unavailable("not_ready", "Could not generate random bytes."))?,
         };
         let now = self.api.replica.now();
         let is_approved = self.api.read(|state| state.is_approved(&repetition, now));
@@ -202,8 +165,7 @@ impl Guard {
             let (PointOutcome { messages, gap }, application) =
                 (maker.make(is_approved).await?, maker.request.application);
             points.extend(messages);
-            gap.into_iter()
-                .for_each(|reason| needs.wait_because(application, reason));
+            gap.into_iter().for_each(|reason| needs.wait_because(application, reason));
         }
         match needs.approval.take() {
             None => {}
@@ -213,11 +175,7 @@ impl Guard {
             Some((scope, reason)) => {
                 request.check_presentable()?;
                 let request = ApprovalRequest {
-                    view: self.view(
-                        request,
-                        caller,
-                        (reason, needs.comparison.unwrap_or_default()),
-                    ),
+                    view: self.view(request, caller, (reason, needs.comparison.unwrap_or_default())),
                     fingerprint: repetition.fingerprint,
                     scope,
                     used_by: None,
@@ -244,23 +202,12 @@ impl Guard {
             return Vec::new();
         }
         let disk = self.api.members.fullest_disk().await;
-        let author = caller
-            .author()
-            .map(|author| author.name)
-            .unwrap_or_default();
+        let author = caller.author().map(|author| author.name).unwrap_or_default();
         let points = std::mem::take(&mut needs.points).into_iter();
         let makers = points.map(|(application, NeededPoint { depth, summary })| PointMaker {
             api: &self.api,
-            request: PointRequest {
-                application,
-                depth,
-                id: id.clone(),
-                disk,
-            },
-            before: format!(
-                "{author}: {}",
-                summary.unwrap_or_else(|| request.summary(self.endpoint.action))
-            ),
+            request: PointRequest { application, depth, id: id.clone(), disk },
+            before: format!("{author}: {}", summary.unwrap_or_else(|| request.summary(self.endpoint.action))),
             is_stream: matches!(self.endpoint.body, BodyShape::Octets),
             is_from_older_pm: is_from_older_pm(&request.parts.headers, Feature::WholePoints),
         });
@@ -269,10 +216,7 @@ impl Guard {
 
     /// The action of a request, with the application that its path names.
     fn action(&self, request: &GuardedRequest) -> String {
-        let names = |id| {
-            self.api
-                .read(|state| state.scope_names(Scope::Application(id)))
-        };
+        let names = |id| self.api.read(|state| state.scope_names(Scope::Application(id)));
         match request.application().map(names) {
             Some((Some(workspace), Some(name))) => {
                 format!("{} ({workspace}/{name})", self.endpoint.action)
@@ -289,16 +233,10 @@ impl Guard {
     ) -> ApprovalView {
         comparison.sort_by_key(|effect| !effect.needs_consent());
         comparison.truncate(EFFECTS_MAX);
-        let console = self
-            .api
-            .read(|state| state.console_url(self.api.routers))
-            .unwrap_or_default();
+        let console = self.api.read(|state| state.console_url(self.api.routers)).unwrap_or_default();
         ApprovalView {
             url: format!("{}/approvals/", console.trim_end_matches('/')),
-            by: caller
-                .author()
-                .map(|author| author.name)
-                .unwrap_or_default(),
+            by: caller.author().map(|author| author.name).unwrap_or_default(),
             action: self.action(request),
             reason,
             details: request.details(),
@@ -316,20 +254,14 @@ impl Guard {
         };
         if stored().is_none() {
             let request = Box::new(request);
-            api.propose(authored(
-                Command::AskApproval(AskApproval { request }),
-                caller,
-            ))
-            .await?;
+            api.propose(authored(Command::AskApproval(AskApproval { request }), caller)).await?;
         }
-        let ApprovalView { reason, url, .. } = stored().ok_or_else(|| {
-            Failure::unavailable("not_ready", "The request was rejected in the meantime.")
-        })?;
+        let ApprovalView { reason, url, .. } =
+            stored().ok_or_else(|| Failure::unavailable("not_ready", "The request was rejected in the meantime."))?;
         let detail = format!(
             "This waits for a person, because {reason}. When an approver has confirmed it at {url}, repeat it."
         );
         let code = ProblemCode::ApprovalRequired.as_str();
-        Ok(Failure::conflict(code, "This needs an approval.", detail)
-            .with_text_header(LOCATION, &url))
+        Ok(Failure::conflict(code, "This needs an approval.", detail).with_text_header(LOCATION, &url))
     }
 }

@@ -63,8 +63,7 @@ impl PointMaker<'_> {
 
     /// The gaps of the point that need an approver.
     pub(super) fn reason_to_wait(&self) -> Option<String> {
-        self.is_useful()
-            .then(|| self.plan().reasons(GapHandling::Wait))?
+        self.is_useful().then(|| self.plan().reasons(GapHandling::Wait))?
     }
 
     /// Records the point. Without an approval, it gives up at a gap that needs one.
@@ -73,22 +72,15 @@ impl PointMaker<'_> {
             return Ok(PointOutcome::default());
         }
         let mut changes = self.api.replica.changes();
-        let deadline = Instant::now()
-            + if self.is_stream {
-                STREAM_BACKUP_WAIT
-            } else {
-                BACKUP_WAIT
-            };
+        let deadline = Instant::now() + if self.is_stream { STREAM_BACKUP_WAIT } else { BACKUP_WAIT };
         // The cluster forgets a request that is not noted again in time.
         let mut next_note = Instant::now();
         loop {
             changes.mark_unchanged();
             let plan = self.plan();
             let gap = plan.reasons(GapHandling::Wait);
-            let mut messages = Vec::from_iter(
-                plan.reasons(GapHandling::Warn)
-                    .map(|reason| format!("warning: {reason}")),
-            );
+            let mut messages =
+                Vec::from_iter(plan.reasons(GapHandling::Warn).map(|reason| format!("warning: {reason}")));
             if !plan.is_possible() || gap.is_some() && !is_approved {
                 return Ok(PointOutcome { messages, gap });
             }
@@ -96,15 +88,9 @@ impl PointMaker<'_> {
                 && plan.to_back_up.is_empty()
                 && (Instant::now() < next_note || !self.owns_definition())
             {
-                let until = if self.owns_definition() {
-                    deadline.min(next_note)
-                } else {
-                    deadline
-                };
+                let until = if self.owns_definition() { deadline.min(next_note) } else { deadline };
                 if timeout_at(until, changes.changed()).await.is_err() && until == deadline {
-                    return Err(pending(&format!(
-                        "waiting for a backup of `{service}`, as a point to return to"
-                    )));
+                    return Err(pending(&format!("waiting for a backup of `{service}`, as a point to return to")));
                 }
                 continue;
             }
@@ -128,10 +114,7 @@ impl PointMaker<'_> {
         let before = plan.is_ready().then(|| self.before.clone());
         if !self.owns_definition() {
             let application = self.request.application;
-            return Command::MarkPoint(MarkPoint {
-                application,
-                before,
-            });
+            return Command::MarkPoint(MarkPoint { application, before });
         }
         let request = self.request.clone();
         Command::MakePoint(MakePoint { request, before })
@@ -142,10 +125,7 @@ impl PointMaker<'_> {
         let points = &state.applications().get(&id)?.protection.as_ref()?.points;
         // Another request may have made a point since.
         let is_own = |text: &String| self.before.starts_with(text);
-        let point = points
-            .iter()
-            .rfind(|point| point.before.iter().any(is_own))
-            .or_else(|| points.last())?;
+        let point = points.iter().rfind(|point| point.before.iter().any(is_own)).or_else(|| points.last())?;
         let command = point.undo_command(&state.typed(id));
         let scope = if !point.is_setting {
             point.to_string()
@@ -161,20 +141,12 @@ impl PointMaker<'_> {
 /// Waits for the backups of all points of a request. If one were recorded before the others are ready, the repeated
 /// request would need it again, with new backups.
 pub(super) async fn prepare_together(api: &Api, makers: &[PointMaker<'_>]) -> ApiResult<()> {
-    if makers.len() < 2
-        || makers
-            .iter()
-            .any(|maker| maker.is_stream || !maker.owns_definition())
-    {
+    if makers.len() < 2 || makers.iter().any(|maker| maker.is_stream || !maker.owns_definition()) {
         return Ok(());
     }
     let (mut changes, deadline) = (api.replica.changes(), Instant::now() + BACKUP_WAIT);
     for request in makers.iter().map(|maker| maker.request.clone()) {
-        api.propose(Command::MakePoint(MakePoint {
-            request,
-            before: None,
-        }))
-        .await?;
+        api.propose(Command::MakePoint(MakePoint { request, before: None })).await?;
     }
     while !makers.iter().all(|maker| maker.plan().is_ready()) {
         if timeout_at(deadline, changes.changed()).await.is_err() {
@@ -186,11 +158,7 @@ pub(super) async fn prepare_together(api: &Api, makers: &[PointMaker<'_>]) -> Ap
 
 fn pending(text: &str) -> Failure {
     let detail = format!("The cluster is {text}. Repeat the request within a minute.");
-    Failure::conflict(
-        ProblemCode::ReturnPointPending.as_str(),
-        "The request was not carried out yet.",
-        detail,
-    )
-    .with_header(RETRY_AFTER, 0)
-    .with_text_header(HeaderName::from_static(RETURN_POINT), text)
+    Failure::conflict(ProblemCode::ReturnPointPending.as_str(), "The request was not carried out yet.", detail)
+        .with_header(RETRY_AFTER, 0)
+        .with_text_header(HeaderName::from_static(RETURN_POINT), text)
 }

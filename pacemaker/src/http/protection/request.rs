@@ -49,42 +49,25 @@ pub(super) struct GuardedRequest {
 
 impl GuardedRequest {
     /// Reads a request, and returns its body as the handler expects it.
-    pub(super) async fn read(
-        request: Request,
-        route: &'static str,
-        has_json: bool,
-    ) -> ApiResult<(Self, Body)> {
+    pub(super) async fn read(request: Request, route: &'static str, has_json: bool) -> ApiResult<(Self, Body)> {
         let (mut parts, body) = request.into_parts();
         let parameters = RawPathParams::from_request_parts(&mut parts, &()).await;
         let parameters = parameters.map_err(|_| Failure::no_such_path())?;
-        let parameters = parameters
-            .iter()
-            .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let parameters = parameters.iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         let (content, body) = if route == RUN.path {
             let mut chunks = body.into_data_stream();
             let (first, rest) = first_frame::<Value>(&mut chunks).await?;
             let first = Bytes::from(first.to_string());
-            let read = stream::iter(
-                [frame(FrameKind::Begin, &first), rest].map(|bytes| Ok(Bytes::from(bytes))),
-            );
+            let read = stream::iter([frame(FrameKind::Begin, &first), rest].map(|bytes| Ok(Bytes::from(bytes))));
             (first, Body::from_stream(read.chain(chunks)))
         } else if has_json {
-            let Raw(bytes) =
-                Raw::from_request(Request::from_parts(parts.clone(), body), &()).await?;
+            let Raw(bytes) = Raw::from_request(Request::from_parts(parts.clone(), body), &()).await?;
             (bytes.clone(), bytes.into())
         } else {
             (Bytes::new(), body)
         };
         let parameters = parameters.collect();
-        Ok((
-            Self {
-                parts,
-                route,
-                parameters,
-                content,
-            },
-            body,
-        ))
+        Ok((Self { parts, route, parameters, content }, body))
     }
 
     /// A copy for a dry run.
@@ -99,10 +82,7 @@ impl GuardedRequest {
 
     fn parameter<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
         let text = self.parameters.get(name)?;
-        let number = text
-            .parse::<u64>()
-            .ok()
-            .and_then(|number| serde_json::from_value(json!(number)).ok());
+        let number = text.parse::<u64>().ok().and_then(|number| serde_json::from_value(json!(number)).ok());
         number.or_else(|| serde_json::from_value(json!(text)).ok())
     }
 
@@ -113,11 +93,7 @@ impl GuardedRequest {
 
     /// The application whose definition it changes, which its path or its body names.
     pub(super) fn defined_application(&self) -> Option<ApplicationId> {
-        if let Some(NewChannel {
-            scope: ChannelScope::Application(id),
-            ..
-        }) = self.body()
-        {
+        if let Some(NewChannel { scope: ChannelScope::Application(id), .. }) = self.body() {
             return Some(id);
         }
         self.application()
@@ -125,9 +101,7 @@ impl GuardedRequest {
 
     /// Describes the request in a user's words, given the action of its endpoint.
     pub(super) fn summary(&self, action: &str) -> String {
-        let program = self
-            .body::<Value>()
-            .and_then(|body| Some(body.pointer("/command/0")?.as_str()?.to_owned()));
+        let program = self.body::<Value>().and_then(|body| Some(body.pointer("/command/0")?.as_str()?.to_owned()));
         match (program, self.parameters.get("service")) {
             (Some(program), _) => format!("ran `{program}`"),
             (None, Some(service)) => format!("asked to {action} (`{service}`)"),
@@ -136,45 +110,28 @@ impl GuardedRequest {
     }
 
     /// If the request is about this subject, returns its scope and the reason why it waits.
-    pub(super) fn concerns(
-        &self,
-        subject: Subject,
-        state: &State,
-        now: Timestamp,
-    ) -> Option<(Scope, String)> {
-        let is_protected = |id| {
-            (
-                Scope::Application(id),
-                format!("`{}` is protected", state.typed(id)),
-            )
-        };
+    pub(super) fn concerns(&self, subject: Subject, state: &State, now: Timestamp) -> Option<(Scope, String)> {
+        let is_protected = |id| (Scope::Application(id), format!("`{}` is protected", state.typed(id)));
         let of_cluster = |reason: &str| (Scope::Cluster, reason.to_owned());
         match subject {
             Subject::Application => state.protected_owner(self.application()?).map(is_protected),
             Subject::Schedule => {
                 let id = state.protected_owner(self.application()?)?;
-                let (wanted, now) = (
-                    self.body::<PlanRequest>()?.plan,
-                    state.schedule(id, &self.parameter("service")?)?,
-                );
+                let (wanted, now) =
+                    (self.body::<PlanRequest>()?.plan, state.schedule(id, &self.parameter("service")?)?);
                 let is_reduced = wanted.is_none_or(|wanted| {
                     wanted.hours > now.hours
-                        || wanted.hours.saturating_mul(wanted.keep)
-                            < now.hours.saturating_mul(now.keep)
+                        || wanted.hours.saturating_mul(wanted.keep) < now.hours.saturating_mul(now.keep)
                 });
                 is_reduced.then(|| is_protected(id))
             }
             Subject::Workspace => {
-                let scope =
-                    state.workspace_scope(&self.parameter::<WorkspaceStub>("workspace")?)?;
-                let inside = state
-                    .protected()
-                    .find(|application| Scope::Workspace(application.workspace) == scope)?;
+                let scope = state.workspace_scope(&self.parameter::<WorkspaceStub>("workspace")?)?;
+                let inside = state.protected().find(|application| Scope::Workspace(application.workspace) == scope)?;
                 Some(is_protected(inside.id))
             }
             Subject::WorkspaceValue => {
-                let id =
-                    state.loses_workspace_value(&self.parameter("workspace")?, &self.body()?)?;
+                let id = state.loses_workspace_value(&self.parameter("workspace")?, &self.body()?)?;
                 let reason = format!(
                     "`{}` is protected, and no undo could bring back a value of its workspace",
                     state.typed(id)
@@ -183,10 +140,7 @@ impl GuardedRequest {
             }
             Subject::Channel => {
                 let id = state.announced_on(self.parameter("channel")?)?;
-                let reason = format!(
-                    "the approvals of `{}` are announced on this channel",
-                    state.typed(id)
-                );
+                let reason = format!("the approvals of `{}` are announced on this channel", state.typed(id));
                 Some((Scope::Application(id), reason))
             }
             Subject::Node => state
@@ -198,9 +152,9 @@ impl GuardedRequest {
                 (state.is_proposed_approver(&user, now) || state.is_approver(&user))
                     .then(|| of_cluster("this user is an approver, or is about to become one"))
             }
-            Subject::Bucket | Subject::Cluster => Some(of_cluster(
-                "it could be used to get around the protection of applications",
-            )),
+            Subject::Bucket | Subject::Cluster => {
+                Some(of_cluster("it could be used to get around the protection of applications"))
+            }
         }
     }
 
@@ -219,44 +173,24 @@ impl GuardedRequest {
     }
 
     /// The digest of all that an approval covers. A comparison says all that a change does, whoever sends it.
-    pub(super) fn fingerprint(
-        &self,
-        token: Option<TokenId>,
-        comparison: Option<&[Difference]>,
-    ) -> Digest {
+    pub(super) fn fingerprint(&self, token: Option<TokenId>, comparison: Option<&[Difference]>) -> Digest {
         let mut body: Value = self.body().unwrap_or_default();
         if let Some(members) = body.as_object_mut() {
             members.retain(|name, _| !VOLATILE.contains(&name.as_str()));
         }
-        let sender =
-            comparison.map_or_else(|| json!(token), |effects| json!(comparison_id(effects)));
-        let all = json!([
-            self.parts.method.as_str(),
-            self.parts.uri.to_string(),
-            body,
-            sender
-        ]);
+        let sender = comparison.map_or_else(|| json!(token), |effects| json!(comparison_id(effects)));
+        let all = json!([self.parts.method.as_str(), self.parts.uri.to_string(), body, sender]);
         Digest::of(all.to_string().as_bytes())
     }
 
     /// The parameters of the path, the query, and the values of the body that are not secret.
     pub(super) fn details(&self) -> Vec<String> {
-        let parameters = self
-            .parameters
-            .iter()
-            .filter(|(name, _)| *name != "application");
-        let mut details: Vec<String> = parameters
-            .map(|(name, value)| detail(name, value))
-            .collect();
+        let parameters = self.parameters.iter().filter(|(name, _)| *name != "application");
+        let mut details: Vec<String> = parameters.map(|(name, value)| detail(name, value)).collect();
         let mut body: Value = self.body().unwrap_or_default();
         // The arguments of a command may be secrets.
         let program = body.pointer_mut("/command/0").map(Value::take);
-        details.extend(
-            program
-                .as_ref()
-                .and_then(Value::as_str)
-                .map(|program| detail("program", program)),
-        );
+        details.extend(program.as_ref().and_then(Value::as_str).map(|program| detail("program", program)));
         details.extend(self.parts.uri.query().map(|query| detail("options", query)));
         add_details("", &body, &mut details);
         details
@@ -267,9 +201,7 @@ impl GuardedRequest {
         // Serde also reads a structure from an array, whose values have no names.
         let is_unnamed = self.body::<Value>().is_some_and(|body| body.is_array());
         if is_unnamed || self.details().len() > DETAILS_MAX {
-            let reason = format!(
-                "For an approval, the body must be an object with at most {DETAILS_MAX} values."
-            );
+            let reason = format!("For an approval, the body must be an object with at most {DETAILS_MAX} values.");
             return Err(Failure::bad_request("body_invalid", reason));
         }
         Ok(())
@@ -278,12 +210,8 @@ impl GuardedRequest {
 
 fn add_details(name: &str, value: &Value, details: &mut Vec<String>) {
     match value {
-        Value::Object(members) => members
-            .iter()
-            .for_each(|(name, value)| add_details(name, value, details)),
-        Value::Array(values) => values
-            .iter()
-            .for_each(|value| add_details(name, value, details)),
+        Value::Object(members) => members.iter().for_each(|(name, value)| add_details(name, value, details)),
+        Value::Array(values) => values.iter().for_each(|value| add_details(name, value, details)),
         Value::Bool(is_on) => details.push(detail(name, &is_on.to_string())),
         _ if value.is_null() || !SHOWN.split_whitespace().any(|shown| shown == name) => {}
         Value::String(text) => details.push(detail(name, text)),
@@ -313,10 +241,7 @@ mod tests {
         for (url, shown) in [
             ("https://laura:secret@a.example/", "https://a.example/"),
             ("https://a.example@b.example/", "https://b.example/"),
-            (
-                "https://b.example/@a.example",
-                "https://b.example/@a.example",
-            ),
+            ("https://b.example/@a.example", "https://b.example/@a.example"),
         ] {
             assert_eq!(detail("issuer", url), format!("issuer: {shown}"));
         }

@@ -106,10 +106,7 @@ impl Server {
             region: region.to_owned(),
             cloud,
             key,
-            client: node::http::builder()
-                .timeout(READ_TIMEOUT)
-                .build()
-                .map_err(io::Error::other)?,
+            client: node::http::builder().timeout(READ_TIMEOUT).build().map_err(io::Error::other)?,
         })
     }
 
@@ -126,9 +123,8 @@ impl Server {
 
     /// Opens a bucket with this key.
     pub(crate) fn open(&self, bucket: &str, key: &Key) -> io::Result<AmazonS3> {
-        let options = ClientOptions::new()
-            .with_timeout(READ_TIMEOUT)
-            .with_allow_http(self.endpoint.starts_with("http://"));
+        let options =
+            ClientOptions::new().with_timeout(READ_TIMEOUT).with_allow_http(self.endpoint.starts_with("http://"));
         let builder = AmazonS3Builder::new()
             .with_bucket_name(bucket)
             .with_endpoint(&self.endpoint)
@@ -136,10 +132,7 @@ impl Server {
             .with_access_key_id(&key.id)
             .with_secret_access_key(key.secret())
             .with_client_options(options)
-            .with_retry(RetryConfig {
-                retry_timeout: READ_TIMEOUT,
-                ..RetryConfig::default()
-            });
+            .with_retry(RetryConfig { retry_timeout: READ_TIMEOUT, ..RetryConfig::default() });
         builder.build().map_err(io::Error::other)
     }
 
@@ -147,11 +140,8 @@ impl Server {
     pub(crate) async fn check(&self) -> io::Result<()> {
         self.bucket(Method::GET, "", String::new(), "").await?;
         let listed = self.account("ListUsers", &[("MaxItems", "1")], "").await;
-        let listed = listed.map_err(|error| {
-            io::Error::other(format!(
-                "the server has buckets, but cannot create accounts: {error}"
-            ))
-        });
+        let listed = listed
+            .map_err(|error| io::Error::other(format!("the server has buckets, but cannot create accounts: {error}")));
         listed.map(drop)
     }
 
@@ -184,11 +174,7 @@ impl Server {
 
     /// Gives an account the rights in a policy, and no others.
     pub(crate) async fn allow(&self, name: &str, policy: &str, document: &str) -> io::Result<()> {
-        let params = [
-            ("UserName", name),
-            ("PolicyName", policy),
-            ("PolicyDocument", document),
-        ];
+        let params = [("UserName", name), ("PolicyName", policy), ("PolicyDocument", document)];
         self.account("PutUserPolicy", &params, "").await.map(drop)
     }
 
@@ -204,8 +190,7 @@ impl Server {
         let created = self.account("CreateAccessKey", &user_param, "").await?;
         let text = |element| texts(&created, element).pop();
         let key = text("AccessKeyId").zip(text("SecretAccessKey"));
-        let (id, secret) =
-            key.ok_or_else(|| io::Error::other("the server returned an empty key"))?;
+        let (id, secret) = key.ok_or_else(|| io::Error::other("the server returned an empty key"))?;
         Ok(Key::new(id, secret))
     }
 
@@ -221,20 +206,13 @@ impl Server {
             self.remove_key(name, &id).await?;
         }
         let document = [("UserName", name), ("PolicyName", policy)];
-        self.account("DeleteUserPolicy", &document, "NoSuchEntity")
-            .await?;
+        self.account("DeleteUserPolicy", &document, "NoSuchEntity").await?;
         let user_param = [("UserName", name)];
         let removed = self.account("DeleteUser", &user_param, "NoSuchEntity");
         removed.await.map(drop)
     }
 
-    async fn bucket(
-        &self,
-        method: Method,
-        name: &str,
-        body: String,
-        ignored_code: &str,
-    ) -> io::Result<String> {
+    async fn bucket(&self, method: Method, name: &str, body: String, ignored_code: &str) -> io::Result<String> {
         let request = AwsRequest {
             service: "s3",
             region: &self.region,
@@ -246,12 +224,7 @@ impl Server {
         self.send(request).await
     }
 
-    async fn account(
-        &self,
-        action: &str,
-        parameters: &[(&str, &str)],
-        ignored_code: &str,
-    ) -> io::Result<String> {
+    async fn account(&self, action: &str, parameters: &[(&str, &str)], ignored_code: &str) -> io::Result<String> {
         let (url, region) = match self.cloud {
             Some(cloud) => (cloud.accounts, cloud.accounts_region),
             None => (&*self.endpoint, &*self.region),
@@ -271,9 +244,7 @@ impl Server {
     }
 
     async fn send(&self, request: AwsRequest<'_>) -> io::Result<String> {
-        request
-            .send(&self.client, &self.key.id, &self.key.secret)
-            .await
+        request.send(&self.client, &self.key.id, &self.key.secret).await
     }
 }
 
@@ -302,16 +273,8 @@ mod tests {
             ("s3.eu-central-1.amazonaws.com", "eu-central-1", Some("aws")),
             ("s3-eu-west-1.amazonaws.com", "eu-west-1", Some("aws")),
             ("s3.amazonaws.com", REGION, Some("aws")),
-            (
-                "s3.cn-north-1.amazonaws.com.cn",
-                "cn-north-1",
-                Some("aws-cn"),
-            ),
-            (
-                "s3.us-gov-east-1.amazonaws.com",
-                "us-gov-east-1",
-                Some("aws-us-gov"),
-            ),
+            ("s3.cn-north-1.amazonaws.com.cn", "cn-north-1", Some("aws-cn")),
+            ("s3.us-gov-east-1.amazonaws.com", "us-gov-east-1", Some("aws-us-gov")),
             ("s3.example.com", REGION, None),
         ] {
             let (found, region) = region(host);
@@ -322,7 +285,8 @@ mod tests {
 
     #[test]
     fn response_values_are_found_by_element_name() {
-        let answer = "<?xml version=\"1.0\"?><A xmlns=\"urn:a\"><Key><Id>one</Id></Key><Key><Id>t&amp;wo</Id></Key></A>";
+        let answer =
+            "<?xml version=\"1.0\"?><A xmlns=\"urn:a\"><Key><Id>one</Id></Key><Key><Id>t&amp;wo</Id></Key></A>";
         assert_eq!(texts(answer, "Id"), ["one", "t&wo"]);
         assert_eq!(texts("no <XML", "Id"), Vec::<String>::new());
     }

@@ -66,10 +66,7 @@ pub(super) async fn prepare(request: &ServiceRequest, number: u64) -> io::Result
 pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
     let account = Account::for_request(request)?;
     let mut connection = connect(request).await?;
-    let (from, replaced) = (
-        account.side_name(swap.from),
-        account.side_name(SideDatabase::Kept(swap.keep)),
-    );
+    let (from, replaced) = (account.side_name(swap.from), account.side_name(SideDatabase::Kept(swap.keep)));
     let (database, table) = match swap.from {
         SideDatabase::Loaded(_) => (&replaced, LOADED),
         SideDatabase::Kept(_) => (&from, REPLACED),
@@ -111,20 +108,10 @@ impl TableSwap<'_> {
 
     /// Moves the tables, or leaves everything as it was.
     async fn begin(&self, connection: &mut Conn) -> io::Result<()> {
-        let Self {
-            account,
-            live,
-            from,
-            replaced,
-            incoming,
-            ..
-        } = self;
+        let Self { account, live, from, replaced, incoming, .. } = self;
         // The live database may have been dropped.
         for name in [live, replaced] {
-            connection
-                .query_drop(creation(name))
-                .await
-                .map_err(io_error)?;
+            connection.query_drop(creation(name)).await.map_err(io_error)?;
         }
         if incoming.database == *replaced {
             // Once its definer has lost its rights, a view is shown with the name of this database. So the rights are
@@ -142,9 +129,7 @@ impl TableSwap<'_> {
         };
         let rollback = async {
             if self.is_moved(connection).await? {
-                return Err(io::Error::other(
-                    "the server moved the tables, but reported an error",
-                ));
+                return Err(io::Error::other("the server moved the tables, but reported an error"));
             }
             self.activate(connection, self.replaced()).await?;
             // The loaded data stays complete for the next attempt.
@@ -158,9 +143,7 @@ impl TableSwap<'_> {
     /// Creates the definitions of a table in the live database, and gives the application its rights back. Some views
     /// can only be created if their definers have these rights.
     async fn activate(&self, connection: &mut Conn, stash: DefinitionsTable<'_>) -> io::Result<()> {
-        let is_written = tables(connection, stash.database)
-            .await?
-            .contains(stash.table);
+        let is_written = tables(connection, stash.database).await?.contains(stash.table);
         if is_written {
             definitions::define(connection, self.live, stash).await?;
         }
@@ -168,64 +151,39 @@ impl TableSwap<'_> {
         if is_written {
             for refused in definitions::define(connection, self.live, stash).await? {
                 // It was already broken, for example a view of a deleted table.
-                tracing::warn!(
-                    database = self.live,
-                    refused,
-                    "the server refused a definition"
-                );
+                tracing::warn!(database = self.live, refused, "the server refused a definition");
             }
         }
         Ok(())
     }
 
     /// The definitions of a database, with its defaults if all of it is swapped.
-    async fn definitions_of(
-        &self,
-        connection: &mut Conn,
-        database: &str,
-    ) -> io::Result<Vec<Definition>> {
+    async fn definitions_of(&self, connection: &mut Conn, database: &str) -> io::Result<Vec<Definition>> {
         let mut all = definitions::read(connection, database).await?;
         if !self.is_part {
-            all.push(Definition::of_defaults(
-                &definitions::defaults(connection, database).await?,
-            ));
+            all.push(Definition::of_defaults(&definitions::defaults(connection, database).await?));
         }
         Ok(all)
     }
 
     fn replaced(&self) -> DefinitionsTable<'_> {
-        DefinitionsTable {
-            database: self.replaced,
-            table: REPLACED,
-        }
+        DefinitionsTable { database: self.replaced, table: REPLACED }
     }
 
     async fn rename(&self, connection: &mut Conn) -> io::Result<()> {
-        let Self {
-            live,
-            from,
-            replaced,
-            incoming,
-            is_part,
-            ..
-        } = self;
+        let Self { live, from, replaced, incoming, is_part, .. } = self;
         let mut arriving = tables(connection, from).await?;
         if incoming.database == *from {
             arriving.remove(incoming.table);
         }
         let defined = definitions::read_stashed(connection, *incoming).await?;
         let is_replaced = |table: &String| {
-            let is_view = || {
-                defined
-                    .iter()
-                    .any(|one| one.kind == "VIEW" && one.name == *table)
-            };
+            let is_view = || defined.iter().any(|one| one.kind == "VIEW" && one.name == *table);
             !is_part || arriving.contains(table) || is_view()
         };
         let is_redefined = |one: &Definition| {
             let mut defined = defined.iter();
-            is_replaced(&one.table)
-                || defined.any(|other| (&one.kind, &one.name) == (&other.kind, &other.name))
+            is_replaced(&one.table) || defined.any(|other| (&one.kind, &one.name) == (&other.kind, &other.name))
         };
         let mut leaving = self.definitions_of(connection, live).await?;
         leaving.retain(is_redefined);
@@ -248,18 +206,8 @@ impl TableSwap<'_> {
 
     /// Creates the definitions that belong to the new tables in the live database, and lets the application in.
     async fn finish(&self, connection: &mut Conn) -> io::Result<Option<u64>> {
-        let Self {
-            account,
-            live,
-            from,
-            replaced,
-            is_part,
-            ..
-        } = self;
-        let moved = DefinitionsTable {
-            database: replaced,
-            table: MOVED,
-        };
+        let Self { account, live, from, replaced, is_part, .. } = self;
+        let moved = DefinitionsTable { database: replaced, table: MOVED };
         if tables(connection, replaced).await?.contains(MOVED) {
             // Foreign keys move with their tables. Those between replaced tables and live ones would block deletions.
             let keys = definitions::foreign_keys(connection, live, [from, replaced]).await?;
@@ -272,9 +220,7 @@ impl TableSwap<'_> {
         }
         drop_database(connection, account, from).await?;
         let is_empty = tables(connection, replaced).await?.len() == 1
-            && definitions::read_stashed(connection, self.replaced())
-                .await?
-                .is_empty();
+            && definitions::read_stashed(connection, self.replaced()).await?.is_empty();
         if *is_part && is_empty {
             drop_database(connection, account, replaced).await?;
             return Ok(None);

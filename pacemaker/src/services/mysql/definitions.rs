@@ -55,11 +55,7 @@ pub(super) struct Definition {
 impl Definition {
     /// The definition that gives a database these [`defaults`].
     pub(super) fn of_defaults(defaults: &str) -> Self {
-        Self {
-            kind: DEFAULTS.to_owned(),
-            statement: format!("ALTER DATABASE {defaults}"),
-            ..Self::default()
-        }
+        Self { kind: DEFAULTS.to_owned(), statement: format!("ALTER DATABASE {defaults}"), ..Self::default() }
     }
 
     /// True for procedures and functions, and for packages of them.
@@ -69,9 +65,7 @@ impl Definition {
 
     /// The statement that drops it.
     fn drop(&self) -> String {
-        let Self {
-            kind, name, table, ..
-        } = self;
+        let Self { kind, name, table, .. } = self;
         match kind.as_str() {
             DEFAULTS => "DO 0".to_owned(),
             FOREIGN_KEY => {
@@ -93,23 +87,15 @@ async fn use_database(connection: &mut Conn, database: &str) -> io::Result<()> {
 pub(super) async fn defaults(connection: &mut Conn, database: &str) -> io::Result<String> {
     let query = "SELECT CONCAT(default_character_set_name, ' COLLATE ', default_collation_name) \
                  FROM information_schema.schemata WHERE schema_name = ?";
-    let names: Option<String> = connection
-        .exec_first(query, (database,))
-        .await
-        .map_err(io_error)?;
-    Ok(format!(
-        "CHARACTER SET {}",
-        names.as_deref().unwrap_or("utf8mb4")
-    ))
+    let names: Option<String> = connection.exec_first(query, (database,)).await.map_err(io_error)?;
+    Ok(format!("CHARACTER SET {}", names.as_deref().unwrap_or("utf8mb4")))
 }
 
 /// Reads the definitions of a database from the server.
 pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<Vec<Definition>> {
     use_database(connection, database).await?;
-    let found: Vec<(String, String, String, u64)> = connection
-        .exec(LIST, params! { "database" => database })
-        .await
-        .map_err(io_error)?;
+    let found: Vec<(String, String, String, u64)> =
+        connection.exec(LIST, params! { "database" => database }).await.map_err(io_error)?;
     let mut definitions = Vec::new();
     for (kind, name, table, position) in found {
         let show = format!("SHOW CREATE {kind} {}", quoted(&name));
@@ -121,10 +107,7 @@ pub(super) async fn read(connection: &mut Conn, database: &str) -> io::Result<Ve
             _ => 2,
         };
         let Some((mut statement, collation)) = column(index).zip(column(index + 2)) else {
-            let reason = format!(
-                "the server does not show the definition of {kind} {}",
-                quoted(&name)
-            );
+            let reason = format!("the server does not show the definition of {kind} {}", quoted(&name));
             return Err(io::Error::other(reason));
         };
         if kind == "TRIGGER" {
@@ -156,39 +139,21 @@ pub(super) async fn stash_and_drop(
     let create = format!("CREATE TABLE IF NOT EXISTS `{database}`.{table} {COLUMNS}");
     connection.query_drop(create).await.map_err(io_error)?;
     let insert = format!("INSERT IGNORE INTO `{database}`.{table} VALUES (?, ?, ?, ?, ?, ?, ?)");
-    let rows = definitions.iter().map(|one| {
-        (
-            &one.kind,
-            &one.name,
-            &one.table,
-            &one.statement,
-            &one.mode,
-            &one.collation,
-            &one.time_zone,
-        )
-    });
-    connection
-        .exec_batch(insert, rows)
-        .await
-        .map_err(io_error)?;
+    let rows = definitions
+        .iter()
+        .map(|one| (&one.kind, &one.name, &one.table, &one.statement, &one.mode, &one.collation, &one.time_zone));
+    connection.exec_batch(insert, rows).await.map_err(io_error)?;
     use_database(connection, origin).await?;
     for definition in definitions {
-        connection
-            .query_drop(definition.drop())
-            .await
-            .map_err(io_error)?;
+        connection.query_drop(definition.drop()).await.map_err(io_error)?;
     }
     Ok(())
 }
 
 /// Reads definitions from a table.
-pub(super) async fn read_stashed(
-    connection: &mut Conn,
-    stash: DefinitionsTable<'_>,
-) -> io::Result<Vec<Definition>> {
+pub(super) async fn read_stashed(connection: &mut Conn, stash: DefinitionsTable<'_>) -> io::Result<Vec<Definition>> {
     let DefinitionsTable { database, table } = stash;
-    let select =
-        format!("SELECT * FROM `{database}`.{table} ORDER BY kind, LEFT(statement, 12), name");
+    let select = format!("SELECT * FROM `{database}`.{table} ORDER BY kind, LEFT(statement, 12), name");
     let map = |(kind, name, table, statement, mode, collation, time_zone)| Definition {
         kind,
         name,
@@ -208,12 +173,8 @@ pub(super) async fn define(
     database: &str,
     stash: DefinitionsTable<'_>,
 ) -> io::Result<Vec<String>> {
-    let DefinitionsTable {
-        database: other,
-        table,
-    } = stash;
-    let delete =
-        format!("DELETE FROM `{other}`.{table} WHERE kind = ? AND name = ? AND parent = ?");
+    let DefinitionsTable { database: other, table } = stash;
+    let delete = format!("DELETE FROM `{other}`.{table} WHERE kind = ? AND name = ? AND parent = ?");
     loop {
         use_database(connection, database).await?;
         let definitions = read_stashed(connection, stash).await?;
@@ -223,10 +184,7 @@ pub(super) async fn define(
             match define_one(connection, &one).await {
                 Ok(()) => {
                     let names = (&one.kind, &one.name, &one.table);
-                    connection
-                        .exec_drop(&delete, names)
-                        .await
-                        .map_err(io_error)?;
+                    connection.exec_drop(&delete, names).await.map_err(io_error)?;
                 }
                 Err(Error::Server(error)) => {
                     refused.push(format!("{} {}: {}", one.kind, one.name, error.message));
@@ -241,20 +199,13 @@ pub(super) async fn define(
 }
 
 async fn define_one(connection: &mut Conn, definition: &Definition) -> Result<(), Error> {
-    let Definition {
-        mode,
-        collation,
-        time_zone,
-        ..
-    } = definition;
+    let Definition { mode, collation, time_zone, .. } = definition;
     if definition.kind != FOREIGN_KEY {
         connection.query_drop(definition.drop()).await?;
     }
     let session = "SET sql_mode = ?, collation_connection = COALESCE(NULLIF(?, ''), @@collation_connection), \
                    time_zone = COALESCE(NULLIF(?, ''), 'SYSTEM')";
-    connection
-        .exec_drop(session, (mode, collation, time_zone))
-        .await?;
+    connection.exec_drop(session, (mode, collation, time_zone)).await?;
     connection.query_drop(&definition.statement).await
 }
 
@@ -266,25 +217,17 @@ pub(super) async fn foreign_keys(
 ) -> io::Result<Vec<Definition>> {
     use_database(connection, database).await?;
     let params = (database, others[0], others[1]);
-    let found: Vec<(String, String, String)> = connection
-        .exec(FOREIGN_KEYS, params)
-        .await
-        .map_err(io_error)?;
+    let found: Vec<(String, String, String)> = connection.exec(FOREIGN_KEYS, params).await.map_err(io_error)?;
     let mut keys = Vec::new();
     for (name, table, other) in found {
         let show = format!("SHOW CREATE TABLE {}", quoted(&table));
-        let shown: Option<(String, String)> =
-            connection.query_first(show).await.map_err(io_error)?;
+        let shown: Option<(String, String)> = connection.query_first(show).await.map_err(io_error)?;
         let prefix = format!("CONSTRAINT {} FOREIGN KEY ", quoted(&name));
         let lines = shown.iter().flat_map(|(_, shown)| shown.lines());
         let mut lines = lines.map(|line| line.trim().trim_end_matches(','));
         let line = lines.find(|line| line.starts_with(&prefix));
-        let line = line.ok_or_else(|| {
-            io::Error::other(format!(
-                "the server does not show foreign key {}",
-                quoted(&name)
-            ))
-        })?;
+        let line =
+            line.ok_or_else(|| io::Error::other(format!("the server does not show foreign key {}", quoted(&name))))?;
         let unqualified = line.replacen(&format!(" REFERENCES `{other}`."), " REFERENCES ", 1);
         keys.push(Definition {
             kind: FOREIGN_KEY.to_owned(),

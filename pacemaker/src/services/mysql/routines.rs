@@ -9,7 +9,8 @@ use mysql_async::Conn;
 use super::definitions::{self, quoted};
 
 /// Makes MySQL's client treat a definition with semicolons as one statement.
-const PREAMBLE: &str = "SET @paasmaker_mode = @@sql_mode, @paasmaker_collation = @@collation_connection;\nDELIMITER ;;\n";
+const PREAMBLE: &str =
+    "SET @paasmaker_mode = @@sql_mode, @paasmaker_collation = @@collation_connection;\nDELIMITER ;;\n";
 const END: &str = "DELIMITER ;\n\
     SET sql_mode = @paasmaker_mode, collation_connection = @paasmaker_collation;\n";
 

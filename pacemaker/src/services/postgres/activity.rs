@@ -53,14 +53,8 @@ const TABLES: &str = "SELECT c.relname::text, \
 pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivity> {
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
-    let totals = client
-        .query_one(TOTALS, &[&account.name])
-        .await
-        .map_err(|error| io_error(&error))?;
-    let slow = client
-        .query(SLOW_QUERIES, &[&account.name])
-        .await
-        .map_err(|error| io_error(&error))?;
+    let totals = client.query_one(TOTALS, &[&account.name]).await.map_err(|error| io_error(&error))?;
+    let slow = client.query(SLOW_QUERIES, &[&account.name]).await.map_err(|error| io_error(&error))?;
     let name = &account.name;
     let (queries, tables) = tokio::join!(costs(&client, request, name), tables(request, name));
     let slow = slow.iter().map(|row| SlowSession {
@@ -73,14 +67,9 @@ pub(super) async fn read(request: &ServiceRequest) -> io::Result<DatabaseActivit
     Ok(DatabaseActivity {
         version: totals.get(3),
         connections: number(totals.get(0)),
-        connections_max: account
-            .connections
-            .map_or_else(|| number(totals.get(1)), u64::from),
+        connections_max: account.connections.map_or_else(|| number(totals.get(1)), u64::from),
         slow: slow.collect(),
-        lag_bytes: totals
-            .get::<_, Option<i64>>(2)
-            .filter(|_| request.is_managed)
-            .map(number),
+        lag_bytes: totals.get::<_, Option<i64>>(2).filter(|_| request.is_managed).map(number),
         queries: queries.unwrap_or_default(),
         tables: tables.unwrap_or_default(),
     })
@@ -133,9 +122,6 @@ pub(super) async fn is_unused(request: &ServiceRequest) -> io::Result<bool> {
     let query = "SELECT sessions = 0 AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE datname = $1 AND usename IS NOT NULL) \
         FROM pg_stat_database WHERE datname = $1";
     let account = Account::for_request(request)?;
-    let row = connect(request)
-        .await?
-        .query_one(query, &[&account.name])
-        .await;
+    let row = connect(request).await?.query_one(query, &[&account.name]).await;
     Ok(row.map_err(|error| io_error(&error))?.get(0))
 }

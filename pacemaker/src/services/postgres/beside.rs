@@ -10,9 +10,7 @@ use std::time::Duration;
 use common::manifest::service::{POSTGRES_BACKUP_START, POSTGRES_SETTINGS};
 use tokio_postgres::Client;
 
-use super::{
-    ServiceRequest, connect, create_database, ensure_database, extensions, io_error, join_role, wal,
-};
+use super::{ServiceRequest, connect, create_database, ensure_database, extensions, io_error, join_role, wal};
 use crate::services::account::Account;
 use crate::services::beside::{SideDatabase, Swap};
 
@@ -39,11 +37,7 @@ UNION ALL SELECT format('ALTER %s DATABASE %I %s',
     WHERE gives_all OR setrole NOT IN (0, datdba) OR name NOT IN (SELECT name FROM pg_settings WHERE context = 'user')";
 
 /// Creates an empty database for a dump that begins with `head`; none if data with this number is already live.
-pub(super) async fn prepare(
-    request: &ServiceRequest,
-    number: u64,
-    head: &str,
-) -> io::Result<Option<String>> {
+pub(super) async fn prepare(request: &ServiceRequest, number: u64, head: &str) -> io::Result<Option<String>> {
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
     let databases = databases(&client).await?;
@@ -58,27 +52,15 @@ pub(super) async fn prepare(
     let created = async {
         join_role(&client, &account.name).await?;
         create_database(&client, &loaded, "ALLOW_CONNECTIONS false").await?;
-        client
-            .batch_execute(&format!(
-                "ALTER DATABASE \"{loaded}\" ALLOW_CONNECTIONS true"
-            ))
-            .await
+        client.batch_execute(&format!("ALTER DATABASE \"{loaded}\" ALLOW_CONNECTIONS true")).await
     };
     created.await.map_err(|error| io_error(&error))?;
     extensions::prepare_restore(request, &loaded, head).await?;
-    let mut statements = vec![format!(
-        "ALTER DATABASE \"{loaded}\" OWNER TO \"{}\"",
-        account.name
-    )];
+    let mut statements = vec![format!("ALTER DATABASE \"{loaded}\" OWNER TO \"{}\"", account.name)];
     if head.starts_with(POSTGRES_BACKUP_START) {
-        statements.push(format!(
-            "ALTER ROLE CURRENT_USER IN DATABASE \"{loaded}\" SET {MARK} = 'paasmaker'"
-        ));
+        statements.push(format!("ALTER ROLE CURRENT_USER IN DATABASE \"{loaded}\" SET {MARK} = 'paasmaker'"));
     }
-    client
-        .batch_execute(&statements.join("; "))
-        .await
-        .map_err(|error| io_error(&error))?;
+    client.batch_execute(&statements.join("; ")).await.map_err(|error| io_error(&error))?;
     Ok(Some(loaded))
 }
 
@@ -86,15 +68,12 @@ pub(super) async fn prepare(
 pub(super) async fn swap(request: &ServiceRequest, swap: Swap) -> io::Result<Option<u64>> {
     let account = Account::for_request(request)?;
     let client = connect(request).await?;
-    let [from, replaced] =
-        [swap.from, SideDatabase::Kept(swap.keep)].map(|one| account.side_name(one));
+    let [from, replaced] = [swap.from, SideDatabase::Kept(swap.keep)].map(|one| account.side_name(one));
     let databases = databases(&client).await?;
     if databases.contains(&from) {
         if !databases.contains(&account.name) {
             // The name of the replaced database is the record that the swap has happened.
-            ensure_database(&client, &account.name)
-                .await
-                .map_err(|error| io_error(&error))?;
+            ensure_database(&client, &account.name).await.map_err(|error| io_error(&error))?;
         }
         if matches!(swap.from, SideDatabase::Loaded(_)) {
             inherit(&client, &account.name, &from).await?;
@@ -124,11 +103,7 @@ async fn inherit(client: &Client, live: &str, loaded: &str) -> io::Result<()> {
 async fn rename(client: &Client, request: &ServiceRequest, names: [&str; 3]) -> io::Result<()> {
     let [live, from, replaced] = names;
     let other = connect(request).await?;
-    let marker = if request.is_managed {
-        wal::marker(live)
-    } else {
-        String::new()
-    };
+    let marker = if request.is_managed { wal::marker(live) } else { String::new() };
     let statements = format!(
         "BEGIN; ALTER DATABASE \"{live}\" RENAME TO \"{replaced}\"; \
          ALTER DATABASE \"{from}\" RENAME TO \"{live}\"; \
@@ -178,9 +153,7 @@ async fn drop_database(client: &Client, name: &str) -> io::Result<()> {
 }
 
 async fn databases(client: &Client) -> io::Result<Vec<String>> {
-    let rows = client
-        .query("SELECT datname::text FROM pg_database", &[])
-        .await;
+    let rows = client.query("SELECT datname::text FROM pg_database", &[]).await;
     let rows = rows.map_err(|error| io_error(&error))?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }

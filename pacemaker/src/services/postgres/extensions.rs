@@ -33,31 +33,16 @@ const ADDED: &str = "SELECT extname::text, nspname::text FROM pg_extension e JOI
 
 /// Does in a new database what its application may not do. If a step fails, whatever needs it cannot be loaded, and the
 /// client reports that. `head` is the beginning of the dump.
-pub(super) async fn prepare_restore(
-    request: &ServiceRequest,
-    database: &str,
-    head: &str,
-) -> io::Result<()> {
+pub(super) async fn prepare_restore(request: &ServiceRequest, database: &str, head: &str) -> io::Result<()> {
     let owner = Account::for_request(request)?.name;
     let client = connect_to(database, request).await?;
-    let requested = request
-        .service
-        .extensions
-        .iter()
-        .map(|name| (name.as_str(), "public"));
-    let mut named: Vec<_> = named_in(head)
-        .take(EXTENSIONS_MAX)
-        .chain(requested)
-        .collect();
+    let requested = request.service.extensions.iter().map(|name| (name.as_str(), "public"));
+    let mut named: Vec<_> = named_in(head).take(EXTENSIONS_MAX).chain(requested).collect();
     named.retain(|(name, _)| EXTENSIONS.contains(name));
     let mut needed = Vec::new();
     for (name, schema) in named {
         let info = client.query_one(INFO_QUERY, &[&name]).await;
-        if info
-            .map_err(|error| io_error(&error))?
-            .get::<_, Option<bool>>(2)
-            == Some(false)
-        {
+        if info.map_err(|error| io_error(&error))?.get::<_, Option<bool>>(2) == Some(false) {
             needed.push((name.to_owned(), schema.to_owned()));
         }
     }
@@ -87,12 +72,10 @@ pub(super) async fn prepare_restore(
 
 /// The extensions that a dump creates, with their schemas.
 fn named_in(dump: &str) -> impl Iterator<Item = (&str, &str)> {
-    dump.split("CREATE EXTENSION IF NOT EXISTS ")
-        .skip(1)
-        .filter_map(|rest| {
-            let (name, schema) = rest.split_once(';')?.0.split_once(" WITH SCHEMA ")?;
-            Some((name.trim_matches('"'), schema.trim_matches('"')))
-        })
+    dump.split("CREATE EXTENSION IF NOT EXISTS ").skip(1).filter_map(|rest| {
+        let (name, schema) = rest.split_once(';')?.0.split_once(" WITH SCHEMA ")?;
+        Some((name.trim_matches('"'), schema.trim_matches('"')))
+    })
 }
 
 async fn added_to(live: &str, request: &ServiceRequest) -> io::Result<Vec<(String, String)>> {
@@ -125,12 +108,7 @@ async fn has_toolchain(client: &Client) -> io::Result<bool> {
     Ok(row.map_err(|error| io_error(&error))?.get(0))
 }
 
-async fn create_one(
-    client: &Client,
-    request: &ServiceRequest,
-    database: &str,
-    extension: &str,
-) -> io::Result<()> {
+async fn create_one(client: &Client, request: &ServiceRequest, database: &str, extension: &str) -> io::Result<()> {
     let info = client.query_one(INFO_QUERY, &[&extension]).await;
     let info = info.map_err(|error| io_error(&error))?;
     // Clients of the API can send any name, but only those of the list may become part of a statement.
@@ -157,17 +135,14 @@ async fn create_one(
         return created.map_err(|error| io_error(&error));
     }
     let refused = |reason: &str| {
-        let reason =
-            format!("{reason}: a superuser must run `{create}` in the database `{database}`");
+        let reason = format!("{reason}: a superuser must run `{create}` in the database `{database}`");
         io::Error::new(io::ErrorKind::PermissionDenied, reason)
     };
     // The script of such an extension runs as a superuser, and may call functions that the application has put there.
     let has_code = client.query_one(HAS_OWN_CODE, &[]).await;
     let has_code: bool = has_code.map_err(|error| io_error(&error))?.get(0);
     if !request.is_managed && (has_code || !request.issued.is_empty()) {
-        return Err(refused(
-            "on a shared server, this is only done for a new database",
-        ));
+        return Err(refused("on a shared server, this is only done for a new database"));
     }
     let created = client.batch_execute(&create).await;
     created.map_err(|error| refused(&io_error(&error).to_string()))

@@ -72,8 +72,7 @@ impl WalReader {
             left(pg_walfile_name(pg_current_wal_flush_lsn()), 8), pg_size_bytes(current_setting('wal_segment_size')) \
             FROM pg_control_system()";
         let info = single_row(query(&client, info, &[]).await?)?;
-        let history =
-            "SELECT coalesce(pg_read_file('pg_wal/' || $1 || '.history', 0, 900000, true), '')";
+        let history = "SELECT coalesce(pg_read_file('pg_wal/' || $1 || '.history', 0, 900000, true), '')";
         let history = single_row(query(&client, history, &[&info.get::<_, &str>(2)]).await?)?;
         Ok(Self {
             client: Arc::new(client),
@@ -114,9 +113,7 @@ impl WalReader {
         let last = format!("{:X}/{:X}", last >> 32, last & 0xFFFF_FFFF);
         let advance = "SELECT pg_replication_slot_advance(slot_name, $2::text::pg_lsn) FROM pg_replication_slots \
             WHERE slot_name = $1 AND restart_lsn < $2::text::pg_lsn";
-        query(&self.client, advance, &[&SLOT, &last])
-            .await
-            .map(drop)
+        query(&self.client, advance, &[&SLOT, &last]).await.map(drop)
     }
 
     /// False if the application's database was dropped.
@@ -186,10 +183,7 @@ impl WalReader {
         let (high, low) = (range.start >> 32, range.start & 0xFFFF_FFFF);
         let segment = low / self.segment_bytes;
         FilePart {
-            path: format!(
-                "pg_wal/{}{high:08X}{segment:08X}",
-                self.timeline_at(range.start)
-            ),
+            path: format!("pg_wal/{}{high:08X}{segment:08X}", self.timeline_at(range.start)),
             size: self.segment_bytes,
             offset: low % self.segment_bytes,
             length: range.end - range.start,
@@ -219,31 +213,22 @@ pub(super) fn marker(database: &str) -> String {
 /// Splits a range at the multiples of [`PART_BYTES`], which include the ends of segments.
 fn ranges(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let parts = range.start / PART_BYTES..range.end.div_ceil(PART_BYTES);
-    parts.map(move |part| {
-        (part * PART_BYTES).max(range.start)..((part + 1) * PART_BYTES).min(range.end)
-    })
+    parts.map(move |part| (part * PART_BYTES).max(range.start)..((part + 1) * PART_BYTES).min(range.end))
 }
 
 fn encode(mut part: FilePart, bytes: &[u8]) -> io::Result<Bytes> {
     part.length = bytes.len() as u64;
-    Ok([&serde_json::to_vec(&part)?[..], b"\n", bytes]
-        .concat()
-        .into())
+    Ok([&serde_json::to_vec(&part)?[..], b"\n", bytes].concat().into())
 }
 
-async fn query(
-    client: &Client,
-    statement: &str,
-    values: &[&(dyn ToSql + Sync)],
-) -> io::Result<Vec<Row>> {
+async fn query(client: &Client, statement: &str, values: &[&(dyn ToSql + Sync)]) -> io::Result<Vec<Row>> {
     let rows = tokio::time::timeout(QUERY_LIMIT, client.query(statement, values)).await;
     let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the server does not answer");
     rows.map_err(timed_out)?.map_err(|error| io_error(&error))
 }
 
 fn single_row(mut rows: Vec<Row>) -> io::Result<Row> {
-    rows.pop()
-        .ok_or_else(|| io::Error::other("the server's answer has no row"))
+    rows.pop().ok_or_else(|| io::Error::other("the server's answer has no row"))
 }
 
 /// A `bigint`, or zero if it is negative.

@@ -43,12 +43,7 @@ pub(super) fn name(account: &Account, data: SideDatabase) -> String {
 }
 
 /// Loads keys next to the live ones, unless they are already live.
-pub(super) fn load(
-    client: &mut RespClient,
-    account: &Account,
-    number: u64,
-    input: impl BufRead,
-) -> io::Result<()> {
+pub(super) fn load(client: &mut RespClient, account: &Account, number: u64, input: impl BufRead) -> io::Result<()> {
     if client.has(&name(account, SideDatabase::Kept(number)))? {
         return Ok(());
     }
@@ -65,12 +60,7 @@ pub(super) fn load(
 }
 
 /// Exchanges keys with the live ones, which begin with `prefix`.
-pub(super) fn swap(
-    client: &mut RespClient,
-    account: &Account,
-    prefix: &str,
-    swap: Swap,
-) -> io::Result<()> {
+pub(super) fn swap(client: &mut RespClient, account: &Account, prefix: &str, swap: Swap) -> io::Result<()> {
     let [from, replaced] = [swap.from, SideDatabase::Kept(swap.keep)].map(|one| name(account, one));
     if client.has(&replaced)? {
         return Ok(());
@@ -83,11 +73,7 @@ pub(super) fn swap(
     let side_prefix = self::prefix(account);
     let args = [&from, prefix, &replaced, &side_prefix].map(str::as_bytes);
     let databases = databases.iter().map(String::as_bytes);
-    let args: Vec<&[u8]> = [SWAP, b"0"]
-        .into_iter()
-        .chain(args)
-        .chain(databases)
-        .collect();
+    let args: Vec<&[u8]> = [SWAP, b"0"].into_iter().chain(args).chain(databases).collect();
     let swapped = client.execute(&[&[&b"EVAL"[..]], &args[..]].concat());
     swapped.map_err(|error| match error.kind() {
         // The server itself has refused.
@@ -97,10 +83,6 @@ pub(super) fn swap(
 }
 
 /// Deletes keys next to the live ones.
-pub(super) fn discard(
-    client: &mut RespClient,
-    account: &Account,
-    data: SideDatabase,
-) -> io::Result<()> {
+pub(super) fn discard(client: &mut RespClient, account: &Account, data: SideDatabase) -> io::Result<()> {
     transfer::empty(client, &name(account, data))
 }

@@ -66,12 +66,7 @@ pub(super) fn export(
 }
 
 /// Exports some keys, each as it is at one moment.
-fn copy_out(
-    client: &mut RespClient,
-    keys: &[&Vec<u8>],
-    prefix: &str,
-    out: &mut impl Write,
-) -> io::Result<()> {
+fn copy_out(client: &mut RespClient, keys: &[&Vec<u8>], prefix: &str, out: &mut impl Write) -> io::Result<()> {
     for key in keys {
         client.send(&[b"MULTI"])?;
         client.send(&[b"TIME"])?;
@@ -94,9 +89,7 @@ fn copy_out(
         let key = key.strip_prefix(prefix.as_bytes()).unwrap_or(key);
         if length > VALUE_MAX_BYTES {
             let (key, limit) = (String::from_utf8_lossy(key), ByteSize(VALUE_MAX_BYTES));
-            let reason = format!(
-                "key `{key}` has more than {limit}, which is too large for any Redis to import"
-            );
+            let reason = format!("key `{key}` has more than {limit}, which is too large for any Redis to import");
             return Err(io::Error::other(reason));
         }
         let expiry = match remaining {
@@ -138,12 +131,7 @@ pub(super) fn import(client: &mut RespClient, prefix: &str, input: impl BufRead)
         false => Box::new(input),
     };
     check_header(input.fill_buf()?)?;
-    let mut import = Import {
-        client,
-        prefix,
-        key: None,
-        pending: 0,
-    };
+    let mut import = Import { client, prefix, key: None, pending: 0 };
     while !input.fill_buf()?.is_empty() {
         if let Err(error) = import.take(&mut input) {
             // If the server has closed the connection, its answer says why.

@@ -26,20 +26,12 @@ impl RespClient {
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(CONNECT_LIMIT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
-        let mut client = Self {
-            reader: BufReader::new(socket.try_clone()?),
-            writer: BufWriter::new(socket),
-        };
+        let mut client = Self { reader: BufReader::new(socket.try_clone()?), writer: BufWriter::new(socket) };
         let user = offer.username.as_bytes();
         let greeted = client.execute(&[b"AUTH", user, password.as_bytes()]);
-        if greeted
-            .as_ref()
-            .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-        {
+        if greeted.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
             let (hostname, port) = (&offer.hostname, offer.port);
-            return Err(io::Error::other(format!(
-                "{hostname}:{port} does not answer"
-            )));
+            return Err(io::Error::other(format!("{hostname}:{port} does not answer")));
         }
         greeted?;
         client.reader.get_ref().set_read_timeout(Some(TIMEOUT))?;
@@ -82,9 +74,7 @@ impl RespClient {
     /// A text that changes whenever a database is emptied.
     pub(super) fn flushes(&mut self) -> io::Result<String> {
         let info = self.info(b"commandstats")?;
-        let lines = info
-            .lines()
-            .filter(|line| line.starts_with("cmdstat_flush"));
+        let lines = info.lines().filter(|line| line.starts_with("cmdstat_flush"));
         Ok(lines.collect())
     }
 
@@ -190,11 +180,7 @@ pub(super) fn write_bulk(out: &mut impl Write, value: &[u8]) -> io::Result<()> {
 }
 
 /// Copies the bytes of a string with a known length, including the end of the line.
-pub(super) fn copy_bulk(
-    from: &mut impl BufRead,
-    length: u64,
-    to: &mut impl Write,
-) -> io::Result<()> {
+pub(super) fn copy_bulk(from: &mut impl BufRead, length: u64, to: &mut impl Write) -> io::Result<()> {
     let total = length.saturating_add(2);
     let copied = io::copy(&mut from.take(total), to)?;
     match copied == total {
@@ -235,16 +221,12 @@ fn read_line(from: &mut impl BufRead, kind: u8) -> io::Result<Vec<u8>> {
 fn read_any_line(from: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     from.take(LINE_MAX_BYTES).read_until(b'\n', &mut line)?;
-    line.strip_suffix(b"\r\n")
-        .map(<[u8]>::to_vec)
-        .ok_or_else(protocol_error)
+    line.strip_suffix(b"\r\n").map(<[u8]>::to_vec).ok_or_else(protocol_error)
 }
 
 fn number(digits: &[u8]) -> io::Result<i64> {
     let digits = std::str::from_utf8(digits).ok();
-    digits
-        .and_then(|digits| digits.parse().ok())
-        .ok_or_else(protocol_error)
+    digits.and_then(|digits| digits.parse().ok()).ok_or_else(protocol_error)
 }
 
 /// The server's error in its own words.

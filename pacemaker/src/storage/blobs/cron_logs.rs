@@ -47,14 +47,7 @@ impl CronLogs {
         if let Err(error) = blocking(move || files.remove(run.0)).await {
             tracing::warn!(%run, %error, "could not delete the log of an earlier attempt of a cron run");
         }
-        LogWriter {
-            files: Arc::clone(&self.files),
-            run,
-            length: 0,
-            chunk: Vec::new(),
-            body_kept: 0,
-            is_broken: false,
-        }
+        LogWriter { files: Arc::clone(&self.files), run, length: 0, chunk: Vec::new(), body_kept: 0, is_broken: false }
     }
 
     /// Reads a log from `after` on; none if there is no log here. Blocks.
@@ -113,8 +106,7 @@ impl LogWriter {
         if self.is_broken || chunk.is_empty() {
             return;
         }
-        let written: Result<u64, AppendError> =
-            blocking(move || files.append(run, length, &chunk)).await;
+        let written: Result<u64, AppendError> = blocking(move || files.append(run, length, &chunk)).await;
         match written {
             Ok(length) => self.length = length,
             Err(error) => {

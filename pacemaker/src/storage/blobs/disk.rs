@@ -86,9 +86,7 @@ pub(super) fn if_exists<T>(found: io::Result<T>) -> io::Result<Option<T>> {
 
 /// Runs work that waits for the disk on a thread that may block. Once started, it runs to its end, even if its result is
 /// not needed.
-pub(super) async fn blocking<T, E>(
-    work: impl FnOnce() -> Result<T, E> + Send + 'static,
-) -> Result<T, E>
+pub(super) async fn blocking<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
 where
     T: Send + 'static,
     E: From<io::Error> + Send + 'static,

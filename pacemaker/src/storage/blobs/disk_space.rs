@@ -37,21 +37,11 @@ pub(super) fn check(directory: &Path, what: &'static str, needed: u64) -> Result
     let Some(free) = free_bytes(directory) else {
         return Ok(());
     };
-    let reserved = if has_log(directory).unwrap_or(true) {
-        DISK_RESERVE_BYTES
-    } else {
-        0
-    };
+    let reserved = if has_log(directory).unwrap_or(true) { DISK_RESERVE_BYTES } else { 0 };
     if needed.saturating_add(reserved) <= free {
         return Ok(());
     }
-    Err(Shortage {
-        what,
-        directory: directory.to_owned(),
-        needed,
-        free,
-        reserved,
-    })
+    Err(Shortage { what, directory: directory.to_owned(), needed, free, reserved })
 }
 
 /// True if the log, which is next to the directory, is on the same disk.

@@ -58,22 +58,12 @@ struct FakePeerState {
 impl FakePeer {
     pub(super) async fn start(behavior: PeerBehavior) -> Self {
         let (directory, store) = store();
-        let state = Arc::new(FakePeerState {
-            store: store.clone(),
-            behavior,
-            breaks: AtomicU32::new(0),
-        });
-        let routes = Router::new()
-            .route(REPLICA_PACKAGE, get(send).head(look_up).put(receive))
-            .with_state(state);
+        let state = Arc::new(FakePeerState { store: store.clone(), behavior, breaks: AtomicU32::new(0) });
+        let routes = Router::new().route(REPLICA_PACKAGE, get(send).head(look_up).put(receive)).with_state(state);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(axum::serve(listener, routes).into_future());
-        Self {
-            address,
-            store,
-            _directory: directory,
-        }
+        Self { address, store, _directory: directory }
     }
 }
 
@@ -94,11 +84,7 @@ async fn look_up(State(state): State<Arc<FakePeerState>>, Path(digest): Path<Dig
     (StatusCode::NOT_FOUND, [(UPLOAD_OFFSET, offset.to_string())]).into_response()
 }
 
-async fn receive(
-    State(state): State<Arc<FakePeerState>>,
-    Path(digest): Path<Digest>,
-    request: Request,
-) -> Response {
+async fn receive(State(state): State<Arc<FakePeerState>>, Path(digest): Path<Digest>, request: Request) -> Response {
     if state.behavior == PeerBehavior::Full {
         return StatusCode::INSUFFICIENT_STORAGE.into_response();
     }
@@ -120,11 +106,7 @@ async fn receive(
     }
 }
 
-async fn send(
-    State(state): State<Arc<FakePeerState>>,
-    Path(digest): Path<Digest>,
-    headers: HeaderMap,
-) -> Response {
+async fn send(State(state): State<Arc<FakePeerState>>, Path(digest): Path<Digest>, headers: HeaderMap) -> Response {
     let Some(size) = state.store.size(&digest).await.unwrap() else {
         return StatusCode::NOT_FOUND.into_response();
     };
@@ -152,13 +134,7 @@ pub(super) fn group(addresses: &[SocketAddr]) -> Pacemakers {
         .chain([(1, "127.0.0.1:1".to_owned())])
         .collect();
     let voters: BTreeSet<u64> = members.keys().copied().collect();
-    let group = Group {
-        local_id: 1,
-        term: 1,
-        leader: Some(1),
-        voters: vec![voters],
-        members,
-    };
+    let group = Group { local_id: 1, term: 1, leader: Some(1), voters: vec![voters], members };
     Pacemakers::new(move || group.clone(), Connections::new(None), "token")
 }
 
@@ -186,14 +162,8 @@ pub(super) fn store() -> (TempDir, Store) {
 /// Stores a package of several pieces.
 pub(super) async fn put(store: &Store) -> PackageReference {
     let content: Vec<u8> = (0..1_000_000_u32).flat_map(u32::to_le_bytes).collect();
-    let package = PackageReference {
-        digest: Digest::of(&content),
-        size: content.len() as u64,
-    };
+    let package = PackageReference { digest: Digest::of(&content), size: content.len() as u64 };
     let body = stream::iter([Ok::<_, Infallible>(Bytes::from(content))]);
-    store
-        .receive(&package.digest, 0, package.size, body)
-        .await
-        .unwrap();
+    store.receive(&package.digest, 0, package.size, body).await.unwrap();
     package
 }

@@ -72,12 +72,7 @@ pub(crate) struct Fetches {
 impl Fetches {
     /// Fetches into `store`, and reports the number of missing files in `count`.
     pub(super) fn new(store: Store, peers: Pacemakers, count: Gauge) -> Self {
-        Self {
-            store,
-            peers,
-            count,
-            failures: Arc::default(),
-        }
+        Self { store, peers, count, failures: Arc::default() }
     }
 
     /// Streams a file from a peer, from `offset` on.
@@ -103,17 +98,12 @@ impl Fetches {
 
     /// True if a peer has the complete file.
     pub(crate) async fn is_on_peer(&self, digest: &Digest) -> bool {
-        let queries = self
-            .peers
-            .group()
-            .others()
-            .into_iter()
-            .map(|peer| async move {
-                let path = self.store.replica_path(digest);
-                let request = self.peers.request(&peer, Method::HEAD, &path).ok()?;
-                let answer = request.timeout(ANSWER_TIMEOUT).send().await.ok()?;
-                (answer.status() == StatusCode::OK).then_some(())
-            });
+        let queries = self.peers.group().others().into_iter().map(|peer| async move {
+            let path = self.store.replica_path(digest);
+            let request = self.peers.request(&peer, Method::HEAD, &path).ok()?;
+            let answer = request.timeout(ANSWER_TIMEOUT).send().await.ok()?;
+            (answer.status() == StatusCode::OK).then_some(())
+        });
         let queries: FuturesUnordered<_> = queries.collect();
         let found = queries.filter_map(std::future::ready);
         std::pin::pin!(found).next().await.is_some()
@@ -186,15 +176,11 @@ impl Fetches {
                 .collect()
         });
         missing.sort_unstable();
-        self.count
-            .set(i64::try_from(missing.len()).unwrap_or(i64::MAX));
+        self.count.set(i64::try_from(missing.len()).unwrap_or(i64::MAX));
         if missing.is_empty() {
             failures.clear();
         }
-        missing
-            .into_iter()
-            .map(|(_, _, digest, size)| PackageReference { digest, size })
-            .collect()
+        missing.into_iter().map(|(_, _, digest, size)| PackageReference { digest, size }).collect()
     }
 
     /// Returns true if the file was fetched.
@@ -263,12 +249,7 @@ impl Fetches {
     }
 
     /// Requests a file from a peer, from `offset` on.
-    async fn open(
-        &self,
-        peer: &Peer,
-        digest: &Digest,
-        offset: u64,
-    ) -> Result<Response, FetchError> {
+    async fn open(&self, peer: &Peer, digest: &Digest, offset: u64) -> Result<Response, FetchError> {
         let request = self
             .peers
             .request(peer, Method::GET, &self.store.replica_path(digest))

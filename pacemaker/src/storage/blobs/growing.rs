@@ -61,11 +61,7 @@ pub(crate) enum AppendError {
 
 impl From<io::Error> for AppendError {
     fn from(error: io::Error) -> Self {
-        if is_full(&error) {
-            Self::Full
-        } else {
-            Self::Io(error)
-        }
+        if is_full(&error) { Self::Full } else { Self::Io(error) }
     }
 }
 
@@ -118,12 +114,7 @@ impl Store {
     }
 
     /// Appends a piece that begins at `offset`, and returns the file's length.
-    pub(super) fn append(
-        &self,
-        number: u64,
-        offset: u64,
-        chunk: &[u8],
-    ) -> Result<u64, AppendError> {
+    pub(super) fn append(&self, number: u64, offset: u64, chunk: &[u8]) -> Result<u64, AppendError> {
         let _guard = self.write_lock.lock();
         let length = self.length(number)?;
         let max = self.kind.length_max;
@@ -150,10 +141,7 @@ impl Store {
         if offset > length {
             return Err(AppendError::Offset(length));
         }
-        let longest = self
-            .kind
-            .length_max
-            .saturating_add(self.kind.cut_marker.len() as u64);
+        let longest = self.kind.length_max.saturating_add(self.kind.cut_marker.len() as u64);
         if offset.saturating_add(chunk.len() as u64) > longest {
             return Err(AppendError::Full);
         }
@@ -231,12 +219,7 @@ mod tests {
 
     use super::*;
 
-    static KIND: GrowingFiles = GrowingFiles {
-        directory: "logs",
-        length_max: 20,
-        cut_marker: b"...",
-        total_max: 64,
-    };
+    static KIND: GrowingFiles = GrowingFiles { directory: "logs", length_max: 20, cut_marker: b"...", total_max: 64 };
 
     #[test]
     fn pieces_are_appended_once_and_read_by_offset() {

@@ -96,10 +96,7 @@ impl Incoming {
     /// A file that its sender must send completely, even if others have sent parts of it: the sender may only know its
     /// digest and its end.
     pub(crate) fn from_start(digest: &Digest, sender: &str) -> Self {
-        Self {
-            parts: Digest::of(format!("{digest} of {sender}").as_bytes()),
-            digest: digest.clone(),
-        }
+        Self { parts: Digest::of(format!("{digest} of {sender}").as_bytes()), digest: digest.clone() }
     }
 
     /// True if the sender may continue what others have sent.
@@ -116,10 +113,7 @@ impl Incoming {
 /// A file that any sender may continue.
 impl From<&Digest> for Incoming {
     fn from(digest: &Digest) -> Self {
-        Self {
-            digest: digest.clone(),
-            parts: digest.clone(),
-        }
+        Self { digest: digest.clone(), parts: digest.clone() }
     }
 }
 
@@ -171,11 +165,7 @@ pub(crate) enum ReceiveError {
 
 impl From<io::Error> for ReceiveError {
     fn from(error: io::Error) -> Self {
-        if is_full(&error) {
-            Self::Full
-        } else {
-            Self::Io(error)
-        }
+        if is_full(&error) { Self::Full } else { Self::Io(error) }
     }
 }
 
@@ -185,14 +175,8 @@ impl Store {
         let directory = directory.join(kind.directory);
         disk::create_dir(&directory.join(PARTIAL))?;
         sync_directory(&directory)?;
-        let store = Self {
-            inner: Arc::new(Inner {
-                kind,
-                directory,
-                stored: RwLock::default(),
-                busy: Mutex::default(),
-            }),
-        };
+        let store =
+            Self { inner: Arc::new(Inner { kind, directory, stored: RwLock::default(), busy: Mutex::default() }) };
         store.rescan()?;
         Ok(store)
     }
@@ -365,11 +349,7 @@ impl Store {
                     .map(|metadata| metadata.modified())
                     .transpose()?
                     .is_some_and(|modified| disk::is_older_than(modified, grace));
-            if is_unused {
-                self.unlink(digest)
-            } else {
-                Ok(None)
-            }
+            if is_unused { self.unlink(digest) } else { Ok(None) }
         })?;
         if removed.is_some() {
             tracing::info!(%digest, "deleted a {} that is not needed", self.kind().name);
@@ -378,11 +358,7 @@ impl Store {
     }
 
     /// Runs something short if a file is not in use, and keeps it from being used in the meantime.
-    fn unless_busy<T>(
-        &self,
-        digest: &Digest,
-        work: impl FnOnce() -> io::Result<Option<T>>,
-    ) -> io::Result<Option<T>> {
+    fn unless_busy<T>(&self, digest: &Digest, work: impl FnOnce() -> io::Result<Option<T>>) -> io::Result<Option<T>> {
         let busy = self.inner.busy.lock();
         match busy.get(digest) {
             Some(guard) if Arc::strong_count(guard) > 1 => Ok(None),

@@ -152,12 +152,7 @@ impl JobLogs {
     /// On the leader: appends a piece, and returns the offset of the next one once a majority has it.
     ///
     /// If the offset is refused, a majority also has the bytes before the right one.
-    pub(crate) async fn append(
-        &self,
-        job: JobId,
-        offset: u64,
-        chunk: Bytes,
-    ) -> Result<u64, ShareError> {
+    pub(crate) async fn append(&self, job: JobId, offset: u64, chunk: Bytes) -> Result<u64, ShareError> {
         let group = self.inner.peers.group();
         // Only the leader of a term may write in it.
         if group.leader != Some(group.local_id) {
@@ -171,20 +166,13 @@ impl JobLogs {
             Ok(length) | Err(AppendError::Offset(length)) => *length,
             Err(AppendError::Full | AppendError::Io(_)) => return Ok(appended?),
         };
-        self.replicate(job, offset.min(length), length, &group)
-            .await?;
+        self.replicate(job, offset.min(length), length, &group).await?;
         appended?;
         Ok(next)
     }
 
     /// On a follower: accepts a piece from the leader of `term`, and returns the log's length.
-    pub(crate) async fn put(
-        &self,
-        job: JobId,
-        offset: u64,
-        term: u64,
-        chunk: Bytes,
-    ) -> Result<u64, ShareError> {
+    pub(crate) async fn put(&self, job: JobId, offset: u64, term: u64, chunk: Bytes) -> Result<u64, ShareError> {
         let known = self.inner.peers.group().term.max(term);
         let newest = self.inner.newest_term.fetch_max(known, Ordering::AcqRel);
         if term < known.max(newest) {
@@ -204,11 +192,7 @@ impl JobLogs {
             let next = after.saturating_add(bytes.len() as u64);
             let length = files.length(job.0)?;
             let is_last = next >= length;
-            let chunk = Chunk {
-                bytes,
-                next,
-                is_last,
-            };
+            let chunk = Chunk { bytes, next, is_last };
             Ok((chunk, length))
         })
         .await

@@ -30,9 +30,7 @@ pub(super) async fn majority<E>(
         }
         let next = match deadline {
             None => action.next().await,
-            Some(until) => tokio::time::timeout_at(until, action.next())
-                .await
-                .unwrap_or(None),
+            Some(until) => tokio::time::timeout_at(until, action.next()).await.unwrap_or(None),
         };
         match next {
             Some((member, Ok(()))) => {

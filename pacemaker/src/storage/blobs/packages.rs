@@ -41,20 +41,12 @@ const USED_GRACE: Duration = Duration::from_secs(9);
 /// Packages that one log entry removes.
 const FORGET_AT_ONCE: usize = 1_000;
 
-pub(super) static KIND: StoredFiles = StoredFiles {
-    name: "package",
-    directory: "packages",
-    replicas: REPLICA_PACKAGES,
-    referenced,
-};
+pub(super) static KIND: StoredFiles =
+    StoredFiles { name: "package", directory: "packages", replicas: REPLICA_PACKAGES, referenced };
 
 fn referenced(state: &State) -> Box<dyn Iterator<Item = ReferencedFile<'_>> + '_> {
     let packages = state.packages().iter();
-    Box::new(packages.map(|(digest, record)| ReferencedFile {
-        digest,
-        size: record.size,
-        since: record.committed,
-    }))
+    Box::new(packages.map(|(digest, record)| ReferencedFile { digest, size: record.size, since: record.committed }))
 }
 
 /// The path of a package in a pacemaker's directory.
@@ -75,11 +67,7 @@ pub(crate) struct Packages {
 
 impl Packages {
     /// Opens the packages in the pacemaker's directory. Blocks.
-    pub(super) fn open(
-        directory: &Path,
-        peers: &Pacemakers,
-        metrics: &Metrics,
-    ) -> io::Result<Self> {
+    pub(super) fn open(directory: &Path, peers: &Pacemakers, metrics: &Metrics) -> io::Result<Self> {
         let store = Store::open(&KIND, directory)?;
         let missing = metrics.packages_missing.clone();
         Ok(Self {
@@ -90,10 +78,7 @@ impl Packages {
     }
 
     /// The bytes of a package, from this disk or from a peer.
-    pub(crate) async fn bytes(
-        &self,
-        package: &PackageReference,
-    ) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
+    pub(crate) async fn bytes(&self, package: &PackageReference) -> io::Result<BoxStream<'static, io::Result<Bytes>>> {
         let local = self.store.read(&package.digest, package.size, 0).await?;
         Ok(match local {
             Some(bytes) => bytes.boxed(),
@@ -115,29 +100,19 @@ impl UnusedPackages {
         }
         let time = replica.now();
         let unused = replica.read(|state| {
-            let was_used =
-                |digest: &Digest| state.packages().get(digest).is_some_and(|one| one.was_used);
+            let was_used = |digest: &Digest| state.packages().get(digest).is_some_and(|one| one.was_used);
             let grace = |digest: &Digest| {
-                if was_used(digest) {
-                    USED_GRACE
-                } else {
-                    PACKAGE_GRACE.duration()
-                }
+                if was_used(digest) { USED_GRACE } else { PACKAGE_GRACE.duration() }
             };
             let unused = state.unused_packages(time).into_iter();
-            unused
-                .map(|digest| (digest.clone(), grace(&digest)))
-                .collect()
+            unused.map(|digest| (digest.clone(), grace(&digest))).collect()
         });
         let digests = self.expired(&unused, Instant::now());
         if digests.is_empty() {
             return;
         }
         let count = digests.len();
-        match proposer
-            .propose(Command::ForgetPackages(ForgetPackages { digests }))
-            .await
-        {
+        match proposer.propose(Command::ForgetPackages(ForgetPackages { digests })).await {
             Ok(Ok(_)) => tracing::info!(count, "removed packages that no release needs"),
             Ok(Err(rejection)) => tracing::warn!(%rejection, "could not remove unused packages"),
             Err(error) => tracing::warn!(%error, "could not remove unused packages"),
@@ -168,26 +143,16 @@ impl SeenPackages {
     pub(super) async fn delete_forgotten(&mut self, store: &Store, replica: &Arc<Replica>) {
         let forgotten: BTreeSet<Digest> = replica.read(|state| {
             let named = state.packages();
-            let new: Vec<Digest> = named
-                .keys()
-                .filter(|one| !self.0.contains(*one))
-                .cloned()
-                .collect();
+            let new: Vec<Digest> = named.keys().filter(|one| !self.0.contains(*one)).cloned().collect();
             self.0.extend(new);
-            self.0
-                .iter()
-                .filter(|one| !named.contains_key(*one))
-                .cloned()
-                .collect()
+            self.0.iter().filter(|one| !named.contains_key(*one)).cloned().collect()
         });
         for digest in forgotten {
             self.0.remove(&digest);
             let (store, replica, file) = (store.clone(), Arc::clone(replica), digest.clone());
             let is_named = move |digest: &Digest| replica.read(|state| state.has_package(digest));
             // A file that was requested since the last search may belong to a new upload, so it waits for the hour.
-            if let Err(error) =
-                blocking(move || store.remove_if_unused(&file, is_named, SWEEP_INTERVAL)).await
-            {
+            if let Err(error) = blocking(move || store.remove_if_unused(&file, is_named, SWEEP_INTERVAL)).await {
                 tracing::warn!(%digest, %error, "could not delete a package that is not needed");
             }
         }
@@ -208,9 +173,7 @@ mod tests {
         let at = |half_graces: u32| start + PACKAGE_GRACE.duration() / 2 * half_graces;
 
         let mut expired = |unused: &BTreeSet<Digest>, now| {
-            let graces = unused
-                .iter()
-                .map(|one| (one.clone(), PACKAGE_GRACE.duration()));
+            let graces = unused.iter().map(|one| (one.clone(), PACKAGE_GRACE.duration()));
             seen.expired(&graces.collect(), now)
         };
 

@@ -93,30 +93,21 @@ impl PeerError {
 
     /// True if the file may be damaged here.
     fn suggests_damage(&self) -> bool {
-        matches!(
-            self,
-            Self::Answer(StatusCode::UNPROCESSABLE_ENTITY) | Self::Unreadable
-        )
+        matches!(self, Self::Answer(StatusCode::UNPROCESSABLE_ENTITY) | Self::Unreadable)
     }
 }
 
 impl Pushes {
     /// Sends files from `store`.
     pub(super) fn new(store: Store, peers: Pacemakers) -> Self {
-        Self {
-            store,
-            peers,
-            slots: Arc::new(Semaphore::new(PUSHES_AT_ONCE)),
-        }
+        Self { store, peers, slots: Arc::new(Semaphore::new(PUSHES_AT_ONCE)) }
     }
 
     /// Sends a complete and durable file to the peers, and returns when a majority of the voters has stored it.
     pub(crate) async fn to_majority(&self, file: &PackageReference) -> Result<(), PushError> {
         let _slot = self.slots.acquire().await;
         let others = self.peers.group().others();
-        let pushes = others
-            .iter()
-            .map(|peer| async move { (peer.member, self.push(peer, file).await) });
+        let pushes = others.iter().map(|peer| async move { (peer.member, self.push(peer, file).await) });
         let (stored, failures) = majority(&self.peers, pushes).await;
         let group = self.peers.group();
         if group.has_majority(&stored) {
@@ -127,10 +118,7 @@ impl Pushes {
             return Err(PushError::Damaged);
         }
         let voters: BTreeSet<u64> = group.voters.into_iter().flatten().collect();
-        Err(PushError::NoMajority {
-            stored: stored.intersection(&voters).count(),
-            voters: voters.len(),
-        })
+        Err(PushError::NoMajority { stored: stored.intersection(&voters).count(), voters: voters.len() })
     }
 
     async fn push(&self, peer: &Peer, file: &PackageReference) -> Result<(), PeerError> {
@@ -167,11 +155,7 @@ impl Pushes {
     }
 
     /// How much of the file a peer has; none if it has all of it.
-    async fn received_bytes(
-        &self,
-        peer: &Peer,
-        file: &PackageReference,
-    ) -> Result<Option<u64>, PeerError> {
+    async fn received_bytes(&self, peer: &Peer, file: &PackageReference) -> Result<Option<u64>, PeerError> {
         let request = self.request(peer, Method::HEAD, file)?;
         let answer = request.timeout(ANSWER_TIMEOUT).send().await;
         let answer = answer.map_err(unreachable)?;
@@ -187,12 +171,7 @@ impl Pushes {
     }
 
     /// Sends a peer what it lacks.
-    async fn send(
-        &self,
-        peer: &Peer,
-        file: &PackageReference,
-        offset: u64,
-    ) -> Result<(), PeerError> {
+    async fn send(&self, peer: &Peer, file: &PackageReference, offset: u64) -> Result<(), PeerError> {
         let bytes = self.store.read(&file.digest, file.size, offset).await;
         let bytes = bytes.ok().flatten().ok_or(PeerError::Unreadable)?;
         let sent = Arc::new(AtomicU64::new(0));
@@ -216,12 +195,7 @@ impl Pushes {
         }
     }
 
-    fn request(
-        &self,
-        peer: &Peer,
-        method: Method,
-        file: &PackageReference,
-    ) -> Result<RequestBuilder, PeerError> {
+    fn request(&self, peer: &Peer, method: Method, file: &PackageReference) -> Result<RequestBuilder, PeerError> {
         let path = self.store.replica_path(&file.digest);
         let request = self.peers.request(peer, method, &path);
         request.map_err(|error| PeerError::Unreachable(error.into()))

@@ -73,15 +73,10 @@ impl InstanceLogs {
         stop.run_until_cancelled(rounds).await.unwrap_or(());
     }
 
-    async fn round(
-        &self,
-        mut before: BTreeMap<NodeId, CopyProgress>,
-    ) -> BTreeMap<NodeId, CopyProgress> {
+    async fn round(&self, mut before: BTreeMap<NodeId, CopyProgress>) -> BTreeMap<NodeId, CopyProgress> {
         let group = self.pacemakers.group();
         let mut hearts = self.nodes_with(Role::Heart);
-        hearts.retain(|heart| {
-            copier(heart.id, group.members.keys().copied()) == Some(group.local_id)
-        });
+        hearts.retain(|heart| copier(heart.id, group.members.keys().copied()) == Some(group.local_id));
         let copy = |heart: Node| {
             let mut progress = before.remove(&heart.id).unwrap_or_default();
             async move {
@@ -101,9 +96,7 @@ impl InstanceLogs {
     }
 
     async fn copy_heart(&self, heart: &Node, progress: &mut CopyProgress) -> io::Result<()> {
-        let query = LogListQuery {
-            since: progress.since,
-        };
+        let query = LogListQuery { since: progress.since };
         // An older heart cannot list its logs.
         let Some(answer) = send(self.get(heart, HEART_LIST.path)?.query(&query)).await? else {
             return Ok(());
@@ -114,9 +107,7 @@ impl InstanceLogs {
             list.logs.retain(|(owner, _)| exists(owner));
         });
         let listed: BTreeSet<_> = list.logs.iter().map(|(owner, _)| owner.instance).collect();
-        progress
-            .offsets
-            .retain(|instance, _| listed.contains(instance));
+        progress.offsets.retain(|instance, _| listed.contains(instance));
         let mut is_complete = true;
         for (mut owner, length) in list.logs {
             owner.node = Some(heart.id);
@@ -132,13 +123,7 @@ impl InstanceLogs {
     }
 
     /// Continues a copy from `offset`. True if it has reached `length`, or the original is gone.
-    async fn copy_log(
-        &self,
-        heart: &Node,
-        owner: &LogOwner,
-        offset: &mut u64,
-        length: u64,
-    ) -> io::Result<bool> {
+    async fn copy_log(&self, heart: &Node, owner: &LogOwner, offset: &mut u64, length: u64) -> io::Result<bool> {
         let path = StoredLog::path_for(&self.copies_dir, owner);
         *offset = blocking(move || logs::length(&path)).await?.max(*offset);
         for _ in 0..CHUNKS_PER_ROUND {
@@ -146,9 +131,7 @@ impl InstanceLogs {
                 return Ok(true);
             }
             let request = self.get(heart, &HEART_LOG.path_to(&owner.instance))?;
-            let request = request
-                .query(&[("after", *offset)])
-                .header(LOG_TIMES, TIMES_MAX);
+            let request = request.query(&[("after", *offset)]).header(LOG_TIMES, TIMES_MAX);
             let Some(answer) = send(request).await? else {
                 return Ok(true);
             };
@@ -178,14 +161,11 @@ impl InstanceLogs {
         let paths = blocking(move || StoredLog::all_paths(&root)).await?;
         // A state that is behind would lack applications that exist.
         let is_current = proposer.has_leader() && proposer.barrier().await.is_ok();
-        let known: BTreeSet<_> = self
-            .replica
-            .read(|state| state.applications().keys().copied().collect());
+        let known: BTreeSet<_> = self.replica.read(|state| state.applications().keys().copied().collect());
         let root = self.copies_dir.clone();
         blocking(move || {
             let mut copies: Vec<_> = paths.into_iter().filter_map(StoredLog::at).collect();
-            let is_deleted =
-                |copy: &mut StoredLog| is_current && !known.contains(&copy.owner.application);
+            let is_deleted = |copy: &mut StoredLog| is_current && !known.contains(&copy.owner.application);
             for copy in copies.extract_if(.., is_deleted) {
                 remove_if_present(&root.join(copy.owner.application.to_string()))?;
             }

@@ -25,11 +25,7 @@ pub(super) struct NodeAnswer {
 
 impl NodeAnswer {
     pub(super) const fn new(node: String, entries: LogEntries) -> Self {
-        Self {
-            node,
-            entries,
-            next: None,
-        }
+        Self { node, entries, next: None }
     }
 
     /// Reads the next line. Returns a warning if the answer ends early.
@@ -88,12 +84,7 @@ pub(super) async fn merge(
 ) -> BoxStream<'static, LogEntry> {
     let first = join_all(answers.iter_mut().map(NodeAnswer::advance)).await;
     warnings.extend(first.into_iter().flatten());
-    let mut merge = Merge {
-        answers,
-        queue: BinaryHeap::new(),
-        warnings: warnings.into(),
-        last: None,
-    };
+    let mut merge = Merge { answers, queue: BinaryHeap::new(), warnings: warnings.into(), last: None };
     for index in 0..merge.answers.len() {
         merge.enqueue(index);
     }

@@ -39,23 +39,12 @@ struct Answers {
 
 impl InstanceLogs {
     /// The lines that match a search, oldest first.
-    pub(crate) fn search(
-        self,
-        application: ApplicationId,
-        search: LogSearch,
-    ) -> BoxStream<'static, LogEntry> {
-        let query = NodeLogSearch {
-            application,
-            search,
-            except: BTreeSet::new(),
-        };
+    pub(crate) fn search(self, application: ApplicationId, search: LogSearch) -> BoxStream<'static, LogEntry> {
+        let query = NodeLogSearch { application, search, except: BTreeSet::new() };
         let entries = async move {
             let tail = query.search.tail;
-            let answers = if query.search.requests {
-                self.query_routers(&query).await
-            } else {
-                self.query_hearts(query).await
-            };
+            let answers =
+                if query.search.requests { self.query_routers(&query).await } else { self.query_hearts(query).await };
             merge(answers.all, answers.warnings, tail).await
         };
         stream::once(entries).flatten().boxed()
@@ -68,21 +57,13 @@ impl InstanceLogs {
         application: ApplicationId,
         id: &str,
     ) -> Result<BoxStream<'static, LogEntry>, String> {
-        let lookup = LogSearch {
-            requests: true,
-            grep: Some(format!(" id={id}")),
-            ..LogSearch::default()
-        };
+        let lookup = LogSearch { requests: true, grep: Some(format!(" id={id}")), ..LogSearch::default() };
         let mut found = self.clone().search(application, lookup);
         let mut warnings = String::new();
         let line = loop {
             match found.next().await {
                 Some(LogEntry::Line(line)) => {
-                    if line
-                        .request
-                        .as_ref()
-                        .is_some_and(|request| request.request_id == id)
-                    {
+                    if line.request.as_ref().is_some_and(|request| request.request_id == id) {
                         break line;
                     }
                 }
@@ -90,16 +71,9 @@ impl InstanceLogs {
                 None => return Err(warnings),
             }
         };
-        let duration = line
-            .request
-            .as_ref()
-            .map_or(0, |request| request.duration_us);
+        let duration = line.request.as_ref().map_or(0, |request| request.duration_us);
         let during = LogSearch {
-            since: Some(
-                line.time
-                    .before(Span(duration / 1000))
-                    .before(REQUEST_MARGIN),
-            ),
+            since: Some(line.time.before(Span(duration / 1000)).before(REQUEST_MARGIN)),
             until: Some(line.time.after(REQUEST_MARGIN)),
             instance: line.instance,
             instance_type: line.instance_type.clone(),
@@ -111,16 +85,11 @@ impl InstanceLogs {
 
     async fn query_routers(&self, query: &NodeLogSearch) -> Answers {
         let mut answers = Answers::default();
-        for (node, reply) in self
-            .query_all(Role::Router, ROUTER_SEARCH.path, query)
-            .await
-        {
+        for (node, reply) in self.query_all(Role::Router, ROUTER_SEARCH.path, query).await {
             let name = node.description.name;
             match reply {
                 Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
-                Err(reason) => answers
-                    .warnings
-                    .push(format!("{name} {reason}: its requests are missing")),
+                Err(reason) => answers.warnings.push(format!("{name} {reason}: its requests are missing")),
             }
         }
         answers
@@ -144,30 +113,21 @@ impl InstanceLogs {
                 Err(_) => {}
             }
         }
-        let others = self
-            .pacemakers
-            .group()
-            .others()
-            .into_iter()
-            .map(async |peer| {
-                let request = self
-                    .pacemakers
-                    .request(&peer, Method::POST, REPLICA_LOG_SEARCH);
-                (peer.member, send(request.ok(), &query).await)
-            });
+        let others = self.pacemakers.group().others().into_iter().map(async |peer| {
+            let request = self.pacemakers.request(&peer, Method::POST, REPLICA_LOG_SEARCH);
+            (peer.member, send(request.ok(), &query).await)
+        });
         for (member, reply) in futures_util::future::join_all(others).await {
             let name = format!("the copies on node {member}");
             match reply {
                 Ok(entries) => answers.all.push(NodeAnswer::new(name, entries)),
-                Err(reason) => answers.warnings.push(format!(
-                    "node {member} {reason}: its copies of the logs of lost machines are missing"
-                )),
+                Err(reason) => answers
+                    .warnings
+                    .push(format!("node {member} {reason}: its copies of the logs of lost machines are missing")),
             }
         }
         let local = log_entries(self.search_copies(query));
-        answers
-            .all
-            .push(NodeAnswer::new("this pacemaker's copies".to_owned(), local));
+        answers.all.push(NodeAnswer::new("this pacemaker's copies".to_owned(), local));
         answers
     }
 
@@ -185,26 +145,20 @@ impl InstanceLogs {
         self.replica.read(|state| {
             let gone = state.applications().get(&application).map(|one| &one.gone);
             let mut live = state.instances().values();
-            gone.is_some_and(|gone| {
-                gone.len() >= GONE_INSTANCES_KEPT || gone.iter().any(|gone| gone.node == node)
-            }) || live.any(|instance| instance.application == application && instance.node == node)
+            gone.is_some_and(|gone| gone.len() >= GONE_INSTANCES_KEPT || gone.iter().any(|gone| gone.node == node))
+                || live.any(|instance| instance.application == application && instance.node == node)
         })
     }
 }
 
 async fn send(request: Option<RequestBuilder>, query: &NodeLogSearch) -> Reply {
     const NO_RESPONSE: &str = "does not answer";
-    let sent = timeout(
-        ACCEPT_TIMEOUT,
-        request.ok_or(NO_RESPONSE)?.json(query).send(),
-    );
+    let sent = timeout(ACCEPT_TIMEOUT, request.ok_or(NO_RESPONSE)?.json(query).send());
     let Ok(Ok(response)) = sent.await else {
         return Err(NO_RESPONSE);
     };
     match response.status() {
-        StatusCode::OK => Ok(log_entries(
-            response.bytes_stream().map_err(io::Error::other),
-        )),
+        StatusCode::OK => Ok(log_entries(response.bytes_stream().map_err(io::Error::other))),
         StatusCode::NOT_FOUND => Err("runs an older pm, or its role is starting"),
         _ => Err("refused the search"),
     }

@@ -11,9 +11,8 @@ use crate::crons::{NEVER, World};
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 async fn world(quantity: u32, uris: &[&str]) -> World {
-    let lines = uris.iter().map(|uri| {
-        format!("{{runspec: \"{NEVER}\", uri: \"{uri}\", timeout: 2s, overlap: allow}}\n")
-    });
+    let lines =
+        uris.iter().map(|uri| format!("{{runspec: \"{NEVER}\", uri: \"{uri}\", timeout: 2s, overlap: allow}}\n"));
     World::with(quantity, &lines.collect::<String>()).await
 }
 
@@ -30,18 +29,7 @@ async fn check(world: &World, uri: &str, state: CronRunState, words: &str) -> Cr
 async fn malformed_responses_fail_the_run_with_a_readable_reason() {
     let world = world(
         1,
-        &[
-            "/garbage",
-            "/close",
-            "/bomb",
-            "/headers",
-            "/short",
-            "/old",
-            "/continue",
-            "/fail",
-            "/loop",
-            "/ok?a=b",
-        ],
+        &["/garbage", "/close", "/bomb", "/headers", "/short", "/old", "/continue", "/fail", "/loop", "/ok?a=b"],
     )
     .await;
 
@@ -54,20 +42,12 @@ async fn malformed_responses_fail_the_run_with_a_readable_reason() {
     let failed = check(&world, "/fail", Failed, "500").await;
     assert_eq!(failed.status, Some(500));
     let old = check(&world, "/old", Succeeded, "200").await;
-    assert!(
-        world
-            .log(old.id)
-            .await
-            .contains("HTTP/1.0 200 OK\n\nold words")
-    );
+    assert!(world.log(old.id).await.contains("HTTP/1.0 200 OK\n\nold words"));
     let patient = check(&world, "/continue", Succeeded, "200").await;
     assert!(world.log(patient.id).await.contains("in the end"));
     let good = check(&world, "/ok?a=b", Succeeded, "200 OK").await;
     let log = world.log(good.id).await;
-    assert!(
-        log.contains("> GET /ok?a=b\nHTTP/1.1 200 OK\nx-seen: yes\n"),
-        "{log}"
-    );
+    assert!(log.contains("> GET /ok?a=b\nHTTP/1.1 200 OK\nx-seen: yes\n"), "{log}");
 }
 
 #[tokio::test]
@@ -106,11 +86,7 @@ async fn redirects_are_followed_only_to_the_same_instance() {
     }
     let followed = world.receiver.calls_of("/ok");
     assert_eq!(followed.len(), uris.len() - foreign_urls.len());
-    assert!(
-        followed
-            .iter()
-            .all(|call| call.header("pm-cron-attempt") == "1")
-    );
+    assert!(followed.iter().all(|call| call.header("pm-cron-attempt") == "1"));
 }
 
 #[tokio::test]
@@ -132,10 +108,7 @@ async fn endless_body_uses_little_memory_and_time() {
 async fn run_that_cannot_be_sent_for_seconds_is_sent_late_and_once() {
     let cron = format!("{{runspec: \"{NEVER}\", uri: /ok, name: cron}}");
     let world = World::with(1, &cron).await;
-    world
-        .receiver
-        .be_busy_for(Duration::from_millis(2_500))
-        .await;
+    world.receiver.be_busy_for(Duration::from_millis(2_500)).await;
 
     let run = world.run("cron").await;
 
@@ -146,10 +119,7 @@ async fn run_that_cannot_be_sent_for_seconds_is_sent_late_and_once() {
 #[tokio::test]
 async fn call_fails_over_when_an_instance_refuses_it() {
     let world = world(2, &["/ok"]).await;
-    let first = check(&world, "/ok", Succeeded, "200")
-        .await
-        .instance
-        .unwrap();
+    let first = check(&world, "/ok", Succeeded, "200").await.instance.unwrap();
     world.receiver.refuse(first);
 
     for _ in 0..4 {
@@ -159,13 +129,7 @@ async fn call_fails_over_when_an_instance_refuses_it() {
     let other = world.receiver.calls().last().unwrap().instance;
     world.receiver.refuse(other);
 
-    let refused = check(
-        &world,
-        "/ok",
-        Failed,
-        "none of 2 instances accepted a connection",
-    )
-    .await;
+    let refused = check(&world, "/ok", Failed, "none of 2 instances accepted a connection").await;
     assert_eq!(refused.status, None);
 }
 

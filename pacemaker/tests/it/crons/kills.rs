@@ -113,12 +113,7 @@ impl History {
             } else {
                 assert_every_slot_has_one_record(&runs);
             }
-            writeln!(
-                stats,
-                "{name}: {} records, slots by outcome {states:?}",
-                runs.len()
-            )
-            .unwrap();
+            writeln!(stats, "{name}: {} records, slots by outcome {states:?}", runs.len()).unwrap();
         }
         write!(stats, "{} calls in all", calls.len()).unwrap();
         stats
@@ -158,17 +153,8 @@ impl History {
 fn check_run(run: &CronRunView, calls: &[&Call]) {
     let attempts: BTreeSet<u32> = calls.iter().map(|call| call.attempt()).collect();
     let reason = || format!("{run:?}: attempts {attempts:?} came");
-    assert_eq!(
-        attempts.len(),
-        calls.len(),
-        "an attempt was sent twice: {}",
-        reason()
-    );
-    assert!(
-        attempts.iter().all(|attempt| *attempt <= run.attempts),
-        "{}",
-        reason()
-    );
+    assert_eq!(attempts.len(), calls.len(), "an attempt was sent twice: {}", reason());
+    assert!(attempts.iter().all(|attempt| *attempt <= run.attempts), "{}", reason());
     let slot = run.scheduled.to_string();
     for call in calls {
         assert_eq!(call.header("pm-cron-scheduled"), slot, "{}", reason());
@@ -202,11 +188,7 @@ fn assert_no_slot_twice(name: &str, runs: &[CronRunView], calls: &BTreeMap<RunId
     let mut slots: BTreeMap<Timestamp, RunId> = BTreeMap::new();
     for run in runs.iter().filter(|run| calls.contains_key(&run.id)) {
         let other = slots.insert(run.scheduled, run.id);
-        assert_eq!(
-            other, None,
-            "{name}: slot {} was fired twice",
-            run.scheduled
-        );
+        assert_eq!(other, None, "{name}: slot {} was fired twice", run.scheduled);
         let is_retried = matches!(name, "retried" | "failing");
         let max = if is_retried { 4 } else { 1 };
         assert!(calls[&run.id].len() <= max, "{run:?}");
@@ -241,19 +223,10 @@ mod full {
         let kills: u64 = rounds(2, 6, 200);
         let mut random = Random(number("PM_TEST_SEED", 0x5eed));
         let mut fleet = Fleet::with(2, CRONS).await;
-        let names: Vec<String> = fleet
-            .client
-            .crons(fleet.application)
-            .await
-            .unwrap()
-            .into_iter()
-            .map(|cron| cron.name)
-            .collect();
+        let names: Vec<String> =
+            fleet.client.crons(fleet.application).await.unwrap().into_iter().map(|cron| cron.name).collect();
         let mut history = History::default();
-        eventually("crons fire", async || {
-            (!fleet.receiver.calls().is_empty()).then_some(())
-        })
-        .await;
+        eventually("crons fire", async || (!fleet.receiver.calls().is_empty()).then_some(())).await;
 
         let mut deaths = Vec::new();
         for _ in 0..kills {
@@ -268,28 +241,18 @@ mod full {
             fleet.processes.kill(leader);
             let (killed, died) = (Instant::now(), fleet.wall.now());
             fleet.processes.leader().await;
-            deaths.push(LeaderKill {
-                member: leader,
-                died,
-                led: fleet.wall.now(),
-                elapsed: killed.elapsed(),
-            });
+            deaths.push(LeaderKill { member: leader, died, led: fleet.wall.now(), elapsed: killed.elapsed() });
             fleet.processes.launch(leader, "");
         }
         let quiet = Timestamp(fleet.wall.now().0.next_multiple_of(60_000) + 150_000);
         fleet.wait_until(quiet).await;
-        history
-            .settle(&fleet, &names, Timestamp(quiet.0 - 120_000))
-            .await;
+        history.settle(&fleet, &names, Timestamp(quiet.0 - 120_000)).await;
 
         let stats = history.check(&names, &fleet.receiver.calls());
         history.check_losses(&deaths);
         let mut elapsed: Vec<Duration> = deaths.iter().map(|kill| kill.elapsed).collect();
         elapsed.sort_unstable();
-        println!(
-            "{kills} kills; next leader after {:?} (median)",
-            elapsed.get(elapsed.len() / 2)
-        );
+        println!("{kills} kills; next leader after {:?} (median)", elapsed.get(elapsed.len() / 2));
         println!("{stats}");
     }
 }

@@ -56,14 +56,8 @@ impl Fleet {
         let urls = processes.urls();
         let node = node(&node_client(&urls), &receiver, &urls[0]).await;
         let application = deploy(&client, &manifest(quantity, crons)).await;
-        let fleet = Self {
-            processes,
-            client,
-            receiver,
-            application,
-            wall: WallClock::scaled(start, rate),
-            _node: node,
-        };
+        let fleet =
+            Self { processes, client, receiver, application, wall: WallClock::scaled(start, rate), _node: node };
         fleet.wait_until(start).await;
         fleet
     }
@@ -71,9 +65,7 @@ impl Fleet {
     /// Newest first; as often asked as it takes.
     pub(super) async fn runs(&self, cron: &str) -> Vec<CronRunView> {
         eventually("the runs are listed", async || {
-            let runs = self
-                .client
-                .cron_runs(self.application, Some(cron), None, 100);
+            let runs = self.client.cron_runs(self.application, Some(cron), None, 100);
             runs.await.ok()
         })
         .await
@@ -81,10 +73,7 @@ impl Fleet {
 
     /// Waits until this clock has passed `time`.
     pub(super) async fn wait_until(&self, time: Timestamp) {
-        eventually("time has passed", async || {
-            (self.wall.now() > time).then_some(())
-        })
-        .await;
+        eventually("time has passed", async || (self.wall.now() > time).then_some(())).await;
     }
 }
 
@@ -128,9 +117,7 @@ async fn crash_at(point: &str, cron: &str) -> (Fleet, Vec<CronRunView>, LeaderCr
 fn calls(fleet: &Fleet) -> BTreeMap<(RunId, u32), usize> {
     let mut counts = BTreeMap::new();
     for call in fleet.receiver.calls() {
-        *counts
-            .entry((RunId(call.run()), call.attempt()))
-            .or_insert(0) += 1;
+        *counts.entry((RunId(call.run()), call.attempt())).or_insert(0) += 1;
     }
     counts
 }
@@ -157,17 +144,11 @@ mod full {
         let (fleet, runs, LeaderCrash { died, led }) = crash_at("before-record", cron).await;
 
         assert_every_slot_has_one_record(&runs);
-        assert!(
-            runs.iter().all(|run| run.state != CronRunState::Lost),
-            "{runs:?}"
-        );
+        assert!(runs.iter().all(|run| run.state != CronRunState::Lost), "{runs:?}");
         let calls = calls(&fleet);
         assert!(calls.values().all(|count| *count == 1));
         let slot = Timestamp(died.0 / 60_000 * 60_000);
-        let run = runs
-            .iter()
-            .find(|run| (run.scheduled..=run.last_scheduled).contains(&slot))
-            .unwrap();
+        let run = runs.iter().find(|run| (run.scheduled..=run.last_scheduled).contains(&slot)).unwrap();
         // Half a second for it to decide, on a busy machine.
         let is_too_late = led.0 + 10_000 > slot.0 + GRACE;
         if run.state == CronRunState::Missed {
@@ -184,10 +165,7 @@ mod full {
         let (fleet, runs, _) = crash_at("before-request", cron).await;
 
         assert_every_slot_has_one_record(&runs);
-        let lost: Vec<_> = runs
-            .iter()
-            .filter(|run| run.state == CronRunState::Lost)
-            .collect();
+        let lost: Vec<_> = runs.iter().filter(|run| run.state == CronRunState::Lost).collect();
         assert!(!lost.is_empty(), "{runs:?}");
         let calls = calls(&fleet);
         for run in lost {
@@ -203,10 +181,7 @@ mod full {
         let (fleet, runs, _) = crash_at("after-answer", cron).await;
 
         assert_every_slot_has_one_record(&runs);
-        let lost: Vec<_> = runs
-            .iter()
-            .filter(|run| run.state == CronRunState::Lost)
-            .collect();
+        let lost: Vec<_> = runs.iter().filter(|run| run.state == CronRunState::Lost).collect();
         assert!(!lost.is_empty(), "{runs:?}");
         let calls = calls(&fleet);
         for run in lost {
@@ -236,10 +211,7 @@ mod full {
         let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
         let fleet = Fleet::with(1, cron).await;
         let leader = fleet.processes.leader().await;
-        eventually("a slot has fired", async || {
-            (!fleet.receiver.calls().is_empty()).then_some(())
-        })
-        .await;
+        eventually("a slot has fired", async || (!fleet.receiver.calls().is_empty()).then_some(())).await;
 
         fleet.processes.signal(leader, Signal::STOP);
         let stopped = fleet.wall.now();
@@ -256,9 +228,7 @@ mod full {
         assert!(calls.values().all(|count| *count == 1), "{calls:?}");
         let stale = runs.iter().filter(|run| {
             run.node.is_some_and(|node| node.0 == leader)
-                && run
-                    .started
-                    .is_some_and(|started| started > stopped && started < resumed)
+                && run.started.is_some_and(|started| started > stopped && started < resumed)
         });
         assert_eq!(stale.count(), 0, "{runs:?}");
     }
@@ -268,10 +238,7 @@ mod full {
         let cron = "{runspec: \"* * * * *\", uri: /ok, name: cron}";
         let mut fleet = Fleet::with(1, cron).await;
         let leader = fleet.processes.leader().await;
-        eventually("a slot has fired", async || {
-            (!fleet.receiver.calls().is_empty()).then_some(())
-        })
-        .await;
+        eventually("a slot has fired", async || (!fleet.receiver.calls().is_empty()).then_some(())).await;
 
         // Its run is recorded then, and not sent.
         let slot = Timestamp((fleet.wall.now().0 + 10_000).next_multiple_of(60_000));
@@ -319,14 +286,8 @@ mod full {
             error.problem().cloned()
         })
         .await;
-        assert_eq!(
-            (reported.status, &*reported.code),
-            (503, "cron_log_unreachable")
-        );
-        assert!(
-            reported.detail.contains(&format!("pacemaker {runner}")),
-            "{reported:?}"
-        );
+        assert_eq!((reported.status, &*reported.code), (503, "cron_log_unreachable"));
+        assert!(reported.detail.contains(&format!("pacemaker {runner}")), "{reported:?}");
     }
 
     #[tokio::test]
@@ -336,10 +297,7 @@ mod full {
         let key = key();
         let started = fleet.client.start_cron_run(fleet.application, "cron", &key);
         let run = started.await.unwrap();
-        eventually("the request is under way", async || {
-            (!fleet.receiver.calls().is_empty()).then_some(())
-        })
-        .await;
+        eventually("the request is under way", async || (!fleet.receiver.calls().is_empty()).then_some(())).await;
         let runner = fleet.client.cron_run(run.id).await.unwrap().node.unwrap().0;
 
         fleet.processes.signal(runner, Signal::STOP);
@@ -354,10 +312,7 @@ mod full {
         let run = ended(&fleet.client, run.id).await;
 
         assert_eq!(run.state, CronRunState::Succeeded, "{run:?}");
-        assert_eq!(
-            (run.attempts, run.node.map(|node| node.0)),
-            (1, Some(runner))
-        );
+        assert_eq!((run.attempts, run.node.map(|node| node.0)), (1, Some(runner)));
         assert_eq!(fleet.receiver.calls().len(), 1);
     }
 }

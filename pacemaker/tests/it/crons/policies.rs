@@ -12,11 +12,7 @@ const OUTAGE: u64 = 150_000;
 
 #[tokio::test]
 async fn forbidden_overlap_skips_slots_while_a_run_is_in_progress() {
-    let world = World::fast(
-        1,
-        "{runspec: \"* * * * *\", uri: /gate, name: cron, timeout: 1h}",
-    )
-    .await;
+    let world = World::fast(1, "{runspec: \"* * * * *\", uri: /gate, name: cron, timeout: 1h}").await;
 
     let skipped = world.wait_for_run("cron", CronRunState::Skipped).await;
     assert!(!skipped.outcome.is_empty());
@@ -27,10 +23,7 @@ async fn forbidden_overlap_skips_slots_while_a_run_is_in_progress() {
     assert_eq!(refused.status(), Some(409), "{refused}");
     world.receiver.open_gate(true);
     world.wait_for_run("cron", CronRunState::Succeeded).await;
-    eventually("slots are run again", async || {
-        (world.receiver.calls().len() >= 2).then_some(())
-    })
-    .await;
+    eventually("slots are run again", async || (world.receiver.calls().len() >= 2).then_some(())).await;
 
     let mut runs = world.runs("cron").await;
     runs.reverse();
@@ -59,10 +52,7 @@ async fn replacing_overlap_drops_the_request_of_the_old_run() {
     let world = World::fast(1, crons).await;
 
     let replaced = world.wait_for_run("cron", CronRunState::Replaced).await;
-    eventually("its request is dropped", async || {
-        (world.receiver.dropped() >= 1).then_some(())
-    })
-    .await;
+    eventually("its request is dropped", async || (world.receiver.dropped() >= 1).then_some(())).await;
     world.receiver.open_gate(true);
     let succeeded = world.wait_for_run("cron", CronRunState::Succeeded).await;
 
@@ -84,30 +74,17 @@ async fn failed_run_is_retried_under_the_same_number_and_counted() {
 
     for failures in 1..=3 {
         let run = world.run("cron").await;
-        assert_eq!(
-            (run.state, run.attempts),
-            (CronRunState::Failed, 3),
-            "{run:?}"
-        );
+        assert_eq!((run.state, run.attempts), (CronRunState::Failed, 3), "{run:?}");
         let calls = world.receiver.calls();
-        let attempts: Vec<u32> = calls
-            .iter()
-            .filter(|call| call.run() == run.id.0)
-            .map(super::receiver::Call::attempt)
-            .collect();
+        let attempts: Vec<u32> =
+            calls.iter().filter(|call| call.run() == run.id.0).map(super::receiver::Call::attempt).collect();
         assert_eq!(attempts, [1, 2, 3]);
         let view = &world.client.crons(world.application).await.unwrap()[0];
         assert_eq!(view.failures, failures);
     }
-    let metrics = world
-        .pacemaker
-        .request(reqwest::Method::GET, "/metrics")
-        .send();
+    let metrics = world.pacemaker.request(reqwest::Method::GET, "/metrics").send();
     let metrics = metrics.await.unwrap().text().await.unwrap();
-    assert!(
-        metrics.contains("pm_pacemaker_crons_failing 1"),
-        "{metrics}"
-    );
+    assert!(metrics.contains("pm_pacemaker_crons_failing 1"), "{metrics}");
 }
 
 #[tokio::test]
@@ -128,10 +105,7 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     let since = wall.now();
     // Half a minute after a slot, so that only `missed: once` still runs it.
     let last_slot = Timestamp((since.0 + OUTAGE) / 60_000 * 60_000);
-    eventually("the outage lasts", async || {
-        (wall.now() > Timestamp(last_slot.0 + 31_000)).then_some(())
-    })
-    .await;
+    eventually("the outage lasts", async || (wall.now() > Timestamp(last_slot.0 + 31_000)).then_some(())).await;
 
     let mut config = config(directory.path());
     config.advertise = address;
@@ -140,10 +114,7 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     let client = pacemaker.administrator();
     let _node = node(&pacemaker.node(), &receiver, &pacemaker.url).await;
     let started = wall.now();
-    eventually("slots are run again", async || {
-        (wall.now() > Timestamp(started.0 + 130_000)).then_some(())
-    })
-    .await;
+    eventually("slots are run again", async || (wall.now() > Timestamp(started.0 + 130_000)).then_some(())).await;
 
     let runs = async |cron: &str| -> Vec<CronRunView> {
         let runs = client.cron_runs(application, Some(cron), None, 100);
@@ -153,13 +124,8 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
     };
     let skip = runs("skip").await;
     assert_every_slot_has_one_record(&skip);
-    let missed: Vec<_> = skip
-        .iter()
-        .filter(|run| run.state == CronRunState::Missed)
-        .collect();
-    let [missed] = &*missed else {
-        panic!("{skip:?}")
-    };
+    let missed: Vec<_> = skip.iter().filter(|run| run.state == CronRunState::Missed).collect();
+    let [missed] = &*missed else { panic!("{skip:?}") };
     assert!(missed.count >= 2, "{missed:?}");
     let calls = receiver.calls_of("/ok?once");
     let once = runs("once").await;
@@ -174,23 +140,11 @@ async fn slots_of_an_outage_are_missed_or_run_once_as_the_manifest_says() {
 
 #[tokio::test]
 async fn new_slots_go_to_the_new_release_while_old_requests_finish() {
-    let world = World::fast(
-        1,
-        "{runspec: \"* * * * *\", uri: /gate, name: cron, timeout: 1h}",
-    )
-    .await;
+    let world = World::fast(1, "{runspec: \"* * * * *\", uri: /gate, name: cron, timeout: 1h}").await;
     let old = world.wait_for_run("cron", CronRunState::Running).await;
 
-    world
-        .deploy(
-            1,
-            "{runspec: \"* * * * *\", uri: /ok, name: cron, overlap: allow}",
-        )
-        .await;
-    eventually("the new version is called", async || {
-        (!world.receiver.calls_of("/ok").is_empty()).then_some(())
-    })
-    .await;
+    world.deploy(1, "{runspec: \"* * * * *\", uri: /ok, name: cron, overlap: allow}").await;
+    eventually("the new version is called", async || (!world.receiver.calls_of("/ok").is_empty()).then_some(())).await;
     assert_eq!(world.receiver.dropped(), 0);
     world.receiver.open_gate(true);
     let ended = crate::crons::ended(&world.client, old.id).await;
@@ -204,18 +158,12 @@ async fn pacemaker_that_stops_records_the_requests_that_it_drops() {
     let crons = format!("{{runspec: \"{NEVER}\", uri: /gate, name: cron, timeout: 1h}}");
     let world = World::with(1, &crons).await;
     let run = world.start("cron").await;
-    eventually("the request is under way", async || {
-        (!world.receiver.calls().is_empty()).then_some(())
-    })
-    .await;
+    eventually("the request is under way", async || (!world.receiver.calls().is_empty()).then_some(())).await;
 
     let address = world.pacemaker.address.to_string();
     let directory = world.directory;
     world.pacemaker.stop().await.unwrap();
-    eventually("its request is dropped", async || {
-        (world.receiver.dropped() == 1).then_some(())
-    })
-    .await;
+    eventually("its request is dropped", async || (world.receiver.dropped() == 1).then_some(())).await;
     let mut config = config(directory.path());
     config.advertise = address;
     let pacemaker = Pacemaker::start_with(config).await;

@@ -88,10 +88,7 @@ impl Processes {
     pub(crate) async fn wait_for_exit(&mut self, member: u64) -> std::process::ExitStatus {
         let child = self.running.get_mut(&member).unwrap();
         let ended = std::cell::RefCell::new(child);
-        let status = eventually("the process has ended", async || {
-            ended.borrow_mut().try_wait().unwrap()
-        })
-        .await;
+        let status = eventually("the process has ended", async || ended.borrow_mut().try_wait().unwrap()).await;
         self.running.remove(&member);
         status
     }
@@ -102,9 +99,7 @@ impl Processes {
 
     pub(crate) fn urls(&self) -> Vec<String> {
         let ports = self.ports.values();
-        ports
-            .map(|port| format!("http://127.0.0.1:{port}"))
-            .collect()
+        ports.map(|port| format!("http://127.0.0.1:{port}")).collect()
     }
 
     pub(crate) fn url(&self, member: u64) -> String {
@@ -124,10 +119,7 @@ impl Processes {
     /// Waits until a member knows a leader.
     pub(crate) async fn answers(&self, member: u64) {
         let client = self.client_of(member);
-        eventually("the member follows", async || {
-            client.cluster().await.ok()?.leader
-        })
-        .await;
+        eventually("the member follows", async || client.cluster().await.ok()?.leader).await;
     }
 
     /// The member that leads, by the word of all that run.
@@ -165,10 +157,7 @@ impl Processes {
             builds: common::node::BuildCapacity::default(),
         };
         let client = node_client(&self.urls());
-        eventually("the node is registered", async || {
-            client.register_node(&description).await.ok()
-        })
-        .await;
+        eventually("the node is registered", async || client.register_node(&description).await.ok()).await;
     }
 }
 
@@ -214,10 +203,8 @@ async fn run_pacemaker(arguments: &str) {
         "after-answer" => Some(CrashPoint::AfterCronAnswer),
         _ => None,
     };
-    let listener = eventually("the address is free", async || {
-        tokio::net::TcpListener::bind(&config.advertise).await.ok()
-    })
-    .await;
+    let listener =
+        eventually("the address is free", async || tokio::net::TcpListener::bind(&config.advertise).await.ok()).await;
     let shutdown = CancellationToken::new();
     let stop = shutdown.clone();
     let mut terminated = signal(SignalKind::terminate()).unwrap();

@@ -100,19 +100,11 @@ impl Receiver {
     /// Fills the queues of all instances, so that further connections hang. They get through after `time`.
     pub(crate) async fn be_busy_for(&self, time: Duration) {
         self.0.is_busy.send_replace(true);
-        let ports: Vec<u16> = self
-            .0
-            .instances
-            .lock()
-            .unwrap()
-            .values()
-            .map(|(port, _)| *port)
-            .collect();
+        let ports: Vec<u16> = self.0.instances.lock().unwrap().values().map(|(port, _)| *port).collect();
         let mut queued = Vec::new();
         for port in ports {
             let connect = || TcpStream::connect((Ipv4Addr::LOCALHOST, port));
-            while let Ok(stream) = tokio::time::timeout(Duration::from_millis(500), connect()).await
-            {
+            while let Ok(stream) = tokio::time::timeout(Duration::from_millis(500), connect()).await {
                 queued.push(stream.unwrap());
             }
         }
@@ -159,17 +151,10 @@ impl Receiver {
         let local_addr = stream.local_addr().unwrap();
         self.0.calls.lock().unwrap().push(call);
         // A caller that has gone away is no fault of the receiver.
-        self.answer(&uri, local_addr, &mut stream)
-            .await
-            .unwrap_or(());
+        self.answer(&uri, local_addr, &mut stream).await.unwrap_or(());
     }
 
-    async fn answer(
-        &self,
-        uri: &str,
-        local_addr: SocketAddr,
-        stream: &mut TcpStream,
-    ) -> std::io::Result<()> {
+    async fn answer(&self, uri: &str, local_addr: SocketAddr, stream: &mut TcpStream) -> std::io::Result<()> {
         let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
         match path {
             "/gate" => {
@@ -192,13 +177,7 @@ impl Receiver {
             "/fail" => respond(stream, "500 Internal Server Error", "", "sorry").await,
             "/moved" => {
                 let location = query.replace("HERE", &local_addr.to_string());
-                respond(
-                    stream,
-                    "302 Found",
-                    &format!("Location: {location}\r\n"),
-                    "",
-                )
-                .await
+                respond(stream, "302 Found", &format!("Location: {location}\r\n"), "").await
             }
             "/loop" => respond(stream, "302 Found", "Location: /loop\r\n", "").await,
             "/continue" => {
@@ -216,17 +195,11 @@ impl Receiver {
 async fn misbehave(path: &str, stream: &mut TcpStream) -> std::io::Result<()> {
     match path {
         "/hang" => {
-            tokio::time::timeout(FOREVER, std::future::pending::<()>())
-                .await
-                .ok();
+            tokio::time::timeout(FOREVER, std::future::pending::<()>()).await.ok();
             Ok(())
         }
         "/close" => Ok(()),
-        "/garbage" => {
-            stream
-                .write_all(b"\x16\x03\x01 hello, this is no HTTP\r\n\r\n")
-                .await
-        }
+        "/garbage" => stream.write_all(b"\x16\x03\x01 hello, this is no HTTP\r\n\r\n").await,
         "/bomb" => {
             let line = format!("x-bomb: {}\r\n", "b".repeat(4_000));
             stream.write_all(b"HTTP/1.1 200 OK\r\n").await?;
@@ -238,21 +211,13 @@ async fn misbehave(path: &str, stream: &mut TcpStream) -> std::io::Result<()> {
         "/headers" => {
             stream.write_all(b"HTTP/1.1 200 OK\r\n").await?;
             for number in 0..500 {
-                stream
-                    .write_all(format!("x-{number}: y\r\n").as_bytes())
-                    .await?;
+                stream.write_all(format!("x-{number}: y\r\n").as_bytes()).await?;
             }
             stream.write_all(b"Content-Length: 0\r\n\r\n").await
         }
-        "/short" => {
-            stream
-                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nten bytes!")
-                .await
-        }
+        "/short" => stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nten bytes!").await,
         "/trickle" => {
-            stream
-                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n")
-                .await?;
+            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n").await?;
             let mut interval = tokio::time::interval(Duration::from_millis(20));
             loop {
                 interval.tick().await;
@@ -260,9 +225,7 @@ async fn misbehave(path: &str, stream: &mut TcpStream) -> std::io::Result<()> {
             }
         }
         "/huge" => {
-            stream
-                .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 10000000000\r\n\r\n")
-                .await?;
+            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 10000000000\r\n\r\n").await?;
             let part = vec![b'x'; 1 << 20];
             loop {
                 stream.write_all(&part).await?;
@@ -272,12 +235,7 @@ async fn misbehave(path: &str, stream: &mut TcpStream) -> std::io::Result<()> {
     }
 }
 
-async fn respond(
-    stream: &mut TcpStream,
-    status: &str,
-    headers: &str,
-    body: &str,
-) -> std::io::Result<()> {
+async fn respond(stream: &mut TcpStream, status: &str, headers: &str, body: &str) -> std::io::Result<()> {
     let length = body.len();
     let text = format!("HTTP/1.1 {status}\r\n{headers}Content-Length: {length}\r\n\r\n{body}");
     stream.write_all(text.as_bytes()).await
@@ -288,11 +246,7 @@ async fn read(instance: InstanceId, stream: &mut TcpStream) -> Option<Call> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         let mut part = [0; 4_096];
-        let count = stream
-            .read(&mut part)
-            .await
-            .ok()
-            .filter(|count| *count > 0)?;
+        let count = stream.read(&mut part).await.ok().filter(|count| *count > 0)?;
         head.extend_from_slice(&part[..count]);
     }
     let head = String::from_utf8(head).unwrap();
@@ -303,9 +257,7 @@ async fn read(instance: InstanceId, stream: &mut TcpStream) -> Option<Call> {
         instance,
         method: first.next()?.to_owned(),
         uri: first.next()?.to_owned(),
-        headers: headers
-            .map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()))
-            .collect(),
+        headers: headers.map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned())).collect(),
         dropped_before: 0,
         received_at: real_now(),
     })

@@ -26,20 +26,14 @@ async fn first_slot_fires_on_time_and_each_slot_once() {
     assert_eq!(before.key(), "web/clean");
     assert!(before.next.unwrap() > Timestamp(0));
 
-    eventually("three slots have fired", async || {
-        (world.receiver.calls().len() >= 3).then_some(())
-    })
-    .await;
+    eventually("three slots have fired", async || (world.receiver.calls().len() >= 3).then_some(())).await;
     let mut runs = world.runs("web/clean").await;
     runs.reverse();
 
     assert_every_slot_has_one_record(&runs);
     assert!(runs[0].scheduled <= before.next.unwrap());
     let calls = world.receiver.calls();
-    let slots: BTreeSet<&str> = calls
-        .iter()
-        .map(|call| call.header("pm-cron-scheduled"))
-        .collect();
+    let slots: BTreeSet<&str> = calls.iter().map(|call| call.header("pm-cron-scheduled")).collect();
     assert_eq!(slots.len(), calls.len());
     let first = ended(&world, runs[0].id).await;
     assert_eq!(first.state, CronRunState::Succeeded, "{first:?}");
@@ -70,27 +64,18 @@ async fn request_identifies_itself_and_is_signed_with_the_application_key() {
     assert_eq!(call.header("user-agent"), "paasmaker-cron/1");
     assert_eq!(call.header("host"), "hello.example.com");
     assert_eq!(call.header("content-length"), "0");
-    assert_eq!(
-        call.header("authorization"),
-        "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="
-    );
+    assert_eq!(call.header("authorization"), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
     assert_eq!(call.header("pm-cron-scheduled"), run.scheduled.to_string());
     let (time, signature) = call.header("pm-cron-signature").split_once(",v1=").unwrap();
-    let signed = format!(
-        "{}\nPOST\n/ok?x=1\n{}\n{}\n1",
-        time.strip_prefix("t=").unwrap(),
-        run.id,
-        run.scheduled
-    );
+    let signed = format!("{}\nPOST\n/ok?x=1\n{}\n{}\n1", time.strip_prefix("t=").unwrap(), run.id, run.scheduled);
     let nodes = world.client.nodes().await.unwrap();
     let watch = world.pacemaker.node();
     let assignment = watch.watch_assignment(nodes[0].id, Generation(0)).await;
     let assignment = assignment.unwrap().unwrap();
     let secret = assignment.instances[0].cron_key.as_ref().unwrap();
     let secret = hmac::Key::new(hmac::HMAC_SHA256, secret.reveal().as_bytes());
-    let tag: Vec<u8> = (0..signature.len() / 2)
-        .map(|at| u8::from_str_radix(&signature[2 * at..2 * at + 2], 16).unwrap())
-        .collect();
+    let tag: Vec<u8> =
+        (0..signature.len() / 2).map(|at| u8::from_str_radix(&signature[2 * at..2 * at + 2], 16).unwrap()).collect();
     hmac::verify(&secret, signed.as_bytes(), &tag).unwrap();
 }
 
@@ -116,19 +101,10 @@ async fn responses_never_contain_the_password_or_the_key() {
 #[tokio::test]
 async fn suspended_cron_fires_nothing_until_it_is_resumed() {
     let world = World::fast(1, "{runspec: \"* * * * *\", uri: /ok, name: clean}").await;
-    eventually("a slot has fired", async || {
-        (!world.receiver.calls().is_empty()).then_some(())
-    })
-    .await;
+    eventually("a slot has fired", async || (!world.receiver.calls().is_empty()).then_some(())).await;
 
-    let cron = CronRequest {
-        cron: "clean".to_owned(),
-    };
-    world
-        .client
-        .change(&SUSPEND, world.application, &cron, Some(&key()))
-        .await
-        .unwrap();
+    let cron = CronRequest { cron: "clean".to_owned() };
+    world.client.change(&SUSPEND, world.application, &cron, Some(&key())).await.unwrap();
     let view = &world.client.crons(world.application).await.unwrap()[0];
     assert!(view.suspended);
     assert_eq!(view.next, None);
@@ -138,11 +114,7 @@ async fn suspended_cron_fires_nothing_until_it_is_resumed() {
     assert_eq!(world.runs("clean").await[0].id, newest);
 
     let resumed_at = world.wall.now();
-    world
-        .client
-        .change(&RESUME, world.application, &cron, Some(&key()))
-        .await
-        .unwrap();
+    world.client.change(&RESUME, world.application, &cron, Some(&key())).await.unwrap();
     eventually("it fires again", async || {
         let newest_now = &world.runs("clean").await[0];
         (newest_now.id > newest && newest_now.attempts > 0).then_some(())
@@ -159,14 +131,10 @@ async fn suspended_cron_fires_nothing_until_it_is_resumed() {
 
 #[tokio::test]
 async fn a_hundred_crons_that_are_due_at_once_all_fire_once() {
-    let lines = (0..100)
-        .map(|number| format!("{{runspec: \"*/2 * * * *\", uri: /ok, name: cron-{number}}}\n"));
+    let lines = (0..100).map(|number| format!("{{runspec: \"*/2 * * * *\", uri: /ok, name: cron-{number}}}\n"));
     let world = World::fast(4, &lines.collect::<String>()).await;
 
-    eventually("all have fired", async || {
-        (world.receiver.calls().len() >= 100).then_some(())
-    })
-    .await;
+    eventually("all have fired", async || (world.receiver.calls().len() >= 100).then_some(())).await;
 
     let calls = world.receiver.calls();
     let slots: BTreeSet<(String, String)> = calls
@@ -180,10 +148,7 @@ async fn a_hundred_crons_that_are_due_at_once_all_fire_once() {
     for cron in ["cron-0", "cron-50", "cron-99"] {
         world.wait_for_run(cron, CronRunState::Succeeded).await;
     }
-    let metrics = world
-        .pacemaker
-        .request(reqwest::Method::GET, "/metrics")
-        .send();
+    let metrics = world.pacemaker.request(reqwest::Method::GET, "/metrics").send();
     let metrics = metrics.await.unwrap().text().await.unwrap();
     for name in [
         "pm_pacemaker_cron_runs_total{outcome=\"succeeded\"}",
@@ -231,13 +196,9 @@ async fn same_idempotency_key_runs_a_cron_once() {
     let world = World::with(1, &crons).await;
     let key = key();
 
-    let once = world
-        .client
-        .start_cron_run(world.application, "clean", &key);
+    let once = world.client.start_cron_run(world.application, "clean", &key);
     let once = once.await.unwrap();
-    let again = world
-        .client
-        .start_cron_run(world.application, "web/clean", &key);
+    let again = world.client.start_cron_run(world.application, "web/clean", &key);
     let again = again.await.unwrap();
 
     assert_eq!(once.id, again.id);

@@ -32,8 +32,7 @@ mod full {
         let (hour, minute) = (slot.0 / MINUTE / 60 % 24, slot.0 / MINUTE % 60);
         let mut crons = String::new();
         for number in 0..CRONS_EACH {
-            let line =
-                format!("{{runspec: \"{minute} {hour} * * *\", uri: /ok, name: cron-{number}}}");
+            let line = format!("{{runspec: \"{minute} {hour} * * *\", uri: /ok, name: cron-{number}}}");
             writeln!(crons, "{line}").unwrap();
         }
         let mut applications = Vec::new();
@@ -48,18 +47,8 @@ mod full {
         let calls = eventually("all have been called", async || {
             // Every one of these must be answered, however much goes on.
             for application in &applications {
-                for run in world
-                    .client
-                    .crons(*application)
-                    .await
-                    .unwrap()
-                    .into_iter()
-                    .filter_map(|view| view.last)
-                {
-                    assert!(
-                        !run.state.is_final() || run.state == CronRunState::Succeeded,
-                        "{run:?}"
-                    );
+                for run in world.client.crons(*application).await.unwrap().into_iter().filter_map(|view| view.last) {
+                    assert!(!run.state.is_final() || run.state == CronRunState::Succeeded, "{run:?}");
                 }
             }
             let calls = world.receiver.calls();

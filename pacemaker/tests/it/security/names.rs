@@ -6,8 +6,7 @@ use common::api::sessions::{LOG_IN, LOG_OUT, LogInProof, LogInRequest};
 use common::api::tokens::CreateToken;
 use common::api::users::{INVITE, InviteUser};
 use common::api::{
-    CreateWorkspace, DeployRequest, applications, cluster, domains, repositories, services,
-    settings, tokens, users,
+    CreateWorkspace, DeployRequest, applications, cluster, domains, repositories, services, settings, tokens, users,
 };
 use common::digest::Digest;
 use common::id::{ApplicationId, WorkspaceStub};
@@ -48,9 +47,7 @@ impl Names {
             ("{tool}", "node"),
             ("{node}", "1"),
         ];
-        let path = names.iter().fold(path.to_owned(), |path, (name, value)| {
-            path.replace(name, value)
-        });
+        let path = names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value));
         let host = format!("web.{}.{}.localhost", self.application, self.workspace);
         let path = path.replace("{domain}", &host).replace("{hostname}", &host);
         let numbers = [
@@ -64,9 +61,7 @@ impl Names {
             "{drain}",
             "{registry}",
         ];
-        numbers
-            .iter()
-            .fold(path, |path, name| path.replace(name, &self.number))
+        numbers.iter().fold(path, |path, name| path.replace(name, &self.number))
     }
 
     /// The body of a request that names something in it.
@@ -81,30 +76,18 @@ impl Names {
                 json!({"workspace": workspace, "manifest": manifest, "source": self.package, "promote": true}),
             ),
             (applications::COPY.path, json!({ "workspace": workspace })),
-            (
-                settings::CHANGE.path,
-                json!({"workspace": workspace, "application": application, "changes": []}),
-            ),
+            (settings::CHANGE.path, json!({"workspace": workspace, "application": application, "changes": []})),
             (
                 services::ADD.path,
                 json!({"workspace": workspace, "application": application, "service": "db", "plugin": "small"}),
             ),
-            (
-                services::ATTACH.path,
-                json!({"of": {"application": number, "service": "db"}}),
-            ),
+            (services::ATTACH.path, json!({"of": {"application": number, "service": "db"}})),
             (
                 repositories::CONNECT.path,
                 json!({"workspace": workspace, "application": application, "url": "https://example.com/a/b.git"}),
             ),
-            (
-                tokens::CREATE.path,
-                json!({"name": "new", "hash": hash, "role": "viewer", "workspace": workspace}),
-            ),
-            (
-                users::SET_ROLE.path,
-                json!({"person": "ada", "role": "viewer", "workspace": workspace}),
-            ),
+            (tokens::CREATE.path, json!({"name": "new", "hash": hash, "role": "viewer", "workspace": workspace})),
+            (users::SET_ROLE.path, json!({"person": "ada", "role": "viewer", "workspace": workspace})),
             (
                 common::api::notifications::ADD.path,
                 json!({"kind": "slack", "address": "https://localhost/", "scope": {"workspace": workspace}}),
@@ -202,38 +185,14 @@ async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
     let visible = deploy(&client, "default", "shop").await;
     let offer = json!({"plugin": "paasmaker.service.postgres", "hostname": "db1", "username": "admin", "workspaces": ["vault"]});
     let offering = pacemaker.request(Method::PUT, "/v1/offers/small");
-    assert!(
-        offering
-            .json(&offer)
-            .send()
-            .await
-            .unwrap()
-            .status()
-            .is_success()
-    );
+    assert!(offering.json(&offer).send().await.unwrap().status().is_success());
     let secrets = [
         user_without_a_role(&client).await,
-        token(
-            &client,
-            "a neighbour with a long name as the secret",
-            UserRole::Operator,
-            "default",
-        )
-        .await,
+        token(&client, "a neighbour with a long name as the secret", UserRole::Operator, "default").await,
     ];
     let [existing, nonexistent] = [
-        Names {
-            workspace: "vault",
-            application: "ledger",
-            number: hidden.to_string(),
-            package: Digest::of(b"ledger"),
-        },
-        Names {
-            workspace: "nowhere",
-            application: "nobody",
-            number: "999".to_owned(),
-            package: Digest::of(b"nobody"),
-        },
+        Names { workspace: "vault", application: "ledger", number: hidden.to_string(), package: Digest::of(b"ledger") },
+        Names { workspace: "nowhere", application: "nobody", number: "999".to_owned(), package: Digest::of(b"nobody") },
     ];
 
     let mut mismatches = Vec::new();
@@ -259,9 +218,7 @@ async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
             };
             answers.push(names.masked_response(request).await);
         }
-        let reveals = ["ledger", "vault"]
-            .iter()
-            .any(|name| answers[1].contains(name));
+        let reveals = ["ledger", "vault"].iter().any(|name| answers[1].contains(name));
         if answers[0] != answers[1] || reveals {
             mismatches.push(format!("{method} {path}: {answers:#?}"));
         }
@@ -269,19 +226,15 @@ async fn forbidden_resources_are_indistinguishable_from_missing_ones() {
     for secret in &secrets {
         // The document is the same for everybody, and whoever logs out is asked nothing more.
         let excluded = [("get", cluster::DOCUMENT.path), ("delete", LOG_OUT.path)];
-        let others = PERMISSIONS
-            .iter()
-            .filter(|(method, path, _)| !excluded.contains(&(*method, *path)));
+        let others = PERMISSIONS.iter().filter(|(method, path, _)| !excluded.contains(&(*method, *path)));
         for (method, path, _) in others {
             compare(secret, method, path, "").await;
         }
     }
     // With an application of one's own, others can be named in other places.
-    for (method, path) in [
-        ("post", applications::COPY.path),
-        ("put", services::ATTACH.path),
-        ("put", domains::ADD.path),
-    ] {
+    for (method, path) in
+        [("post", applications::COPY.path), ("put", services::ATTACH.path), ("put", domains::ADD.path)]
+    {
         let path = path.replace("{application}", "{own}");
         compare(&secrets[1], method, &path, &visible.to_string()).await;
     }

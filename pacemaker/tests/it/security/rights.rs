@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 
 use common::api::tokens::CreateToken;
 use common::api::{
-    account, applications, backups, buckets, certificates, changes, cluster, cluster_backups,
-    crons, definitions, dns, documents, domains, git, imports, instances, jobs, log_drains, nodes,
-    notifications, offers, packages, protection, recovery, registries, repositories, routes, rules,
-    runs, runtimes, services, sessions, settings, ssh_keys, standby, statistics, tokens, upgrades,
-    users, why, workspaces,
+    account, applications, backups, buckets, certificates, changes, cluster, cluster_backups, crons, definitions, dns,
+    documents, domains, git, imports, instances, jobs, log_drains, nodes, notifications, offers, packages, protection,
+    recovery, registries, repositories, routes, rules, runs, runtimes, services, sessions, settings, ssh_keys, standby,
+    statistics, tokens, upgrades, users, why, workspaces,
 };
 use common::digest::Digest;
 use common::id::{NodeId, WorkspaceStub};
@@ -125,16 +124,8 @@ pub(super) const PERMISSIONS: &[(&str, &str, Permission)] = &[
     ("post", backups::UPLOAD.path, User(Developer)),
     ("post", backups::BACK_UP_SET.path, User(Developer)),
     ("post", backups::RESTORE_SET.path, User(Developer)),
-    (
-        "post",
-        services::REMOVE_WITHOUT_BACKUP.path,
-        User(Developer),
-    ),
-    (
-        "post",
-        applications::DELETE_WITHOUT_BACKUP.path,
-        User(Operator),
-    ),
+    ("post", services::REMOVE_WITHOUT_BACKUP.path, User(Developer)),
+    ("post", applications::DELETE_WITHOUT_BACKUP.path, User(Operator)),
     ("get", recovery::ARCHIVE.path, User(Viewer)),
     ("put", recovery::RECOVER.path, User(Developer)),
     ("post", imports::BEGIN.path, User(Developer)),
@@ -328,32 +319,20 @@ fn expected(path: &str, permission: Permission, caller: Caller) -> Outcome {
         | (Caller::Expired, Renewal)
         | (Caller::Certificate(_), Renewal | Nodes | Known)
         | (Caller::Certificate(Role::Pacemaker), Pacemakers) => Outcome::Answered,
-        (Caller::Certificate(role), Roles(roles) | RolesAnd(roles, _)) => {
-            allowed(roles.contains(&role))
-        }
+        (Caller::Certificate(role), Roles(roles) | RolesAnd(roles, _)) => allowed(roles.contains(&role)),
         (Caller::Certificate(_), Pacemakers | User(_) | Anywhere(_)) => Outcome::Forbidden,
         // Tokens are not looked at between pacemakers.
         (Caller::Administrator | Caller::Token(_) | Caller::Elsewhere(_), Pacemakers)
         | (Caller::Nobody | Caller::Expired | Caller::NodeToken, _) => Outcome::Unauthenticated,
-        (Caller::Administrator | Caller::Token(_) | Caller::Elsewhere(_), Renewal) => {
-            Outcome::Forbidden
-        }
+        (Caller::Administrator | Caller::Token(_) | Caller::Elsewhere(_), Renewal) => Outcome::Forbidden,
         (Caller::Administrator, _) => Outcome::Answered,
         (Caller::Token(_) | Caller::Elsewhere(_), Known) => Outcome::Answered,
         (Caller::Token(has), Nodes | Roles(_)) => allowed(has == Admin),
         (Caller::Token(has), User(role)) => allowed(has >= role),
-        (Caller::Token(has) | Caller::Elsewhere(has), Anywhere(role) | RolesAnd(_, role)) => {
-            allowed(has >= role)
-        }
+        (Caller::Token(has) | Caller::Elsewhere(has), Anywhere(role) | RolesAnd(_, role)) => allowed(has >= role),
         (Caller::Elsewhere(_), Nodes | Roles(_)) => Outcome::Forbidden,
         (Caller::Elsewhere(_), User(_)) => {
-            let names = [
-                "{application}",
-                "{job}",
-                "{instance}",
-                "{run}",
-                "{workspace}",
-            ];
+            let names = ["{application}", "{job}", "{instance}", "{run}", "{workspace}"];
             match names.iter().any(|name| path.contains(name)) {
                 true => Outcome::Hidden,
                 false => Outcome::Forbidden,
@@ -378,10 +357,8 @@ async fn make_token(cluster: &SecureCluster, name: &str, role: UserRole, workspa
 }
 
 fn check_table(document: &Value) {
-    let known: BTreeMap<(&str, &str), Permission> = PERMISSIONS
-        .iter()
-        .map(|(method, path, permission)| ((*method, *path), *permission))
-        .collect();
+    let known: BTreeMap<(&str, &str), Permission> =
+        PERMISSIONS.iter().map(|(method, path, permission)| ((*method, *path), *permission)).collect();
     let mut served = 0;
     for (path, methods) in document["paths"].as_object().unwrap() {
         for method in methods.as_object().unwrap().keys() {
@@ -393,11 +370,7 @@ fn check_table(document: &Value) {
             assert!(is_known, "say who may {method} {path}");
         }
     }
-    assert_eq!(
-        served,
-        PERMISSIONS.len(),
-        "an endpoint of this list is gone"
-    );
+    assert_eq!(served, PERMISSIONS.len(), "an endpoint of this list is gone");
 }
 
 /// All endpoints and their dry runs, which need the same roles.
@@ -420,19 +393,11 @@ struct Sender {
 
 impl Sender {
     fn with_certificate(caller: Caller, tls: &Tls) -> Self {
-        Self {
-            caller,
-            client: Connections::new(Some(tls)).to(NodeId(1)).unwrap(),
-            token: None,
-        }
+        Self { caller, client: Connections::new(Some(tls)).to(NodeId(1)).unwrap(), token: None }
     }
 
     fn with_token(caller: Caller, cluster: &SecureCluster, token: Option<&'static str>) -> Self {
-        Self {
-            caller,
-            client: client_builder(cluster).build().unwrap(),
-            token,
-        }
+        Self { caller, client: client_builder(cluster).build().unwrap(), token }
     }
 
     /// With a certificate that names this cluster and its first node, of an authority that is not
@@ -457,10 +422,7 @@ impl Sender {
             request = request.bearer_auth(token);
         }
         let answer = request.send().await;
-        let status = answer
-            .as_ref()
-            .map(reqwest::Response::status)
-            .map_err(|_| ());
+        let status = answer.as_ref().map(reqwest::Response::status).map_err(|_| ());
         let is_hidden = match answer {
             Ok(answer) if answer.status() == StatusCode::NOT_FOUND => {
                 let problem: Option<Value> = answer.json().await.ok();
@@ -533,37 +495,26 @@ async fn every_endpoint_admits_only_its_intended_callers() {
         Sender::with_certificate(Caller::Expired, &expired),
         Sender::outsider(&cluster),
     ];
-    let document = senders[0]
-        .client
-        .get(format!("{}{}", cluster.url, cluster::DOCUMENT.path));
+    let document = senders[0].client.get(format!("{}{}", cluster.url, cluster::DOCUMENT.path));
     let document: Value = document.send().await.unwrap().json().await.unwrap();
     check_table(&document);
 
     let mut mismatches = Vec::new();
     for (method, path, permission) in &with_dry_runs(&document) {
         // What exists may be looked at; what is changed does not exist.
-        let node = if *path == nodes::ASSIGNMENT.path {
-            "2"
-        } else {
-            "999"
-        };
+        let node = if *path == nodes::ASSIGNMENT.path { "2" } else { "999" };
         let filled = path
             .replace("{node}", node)
             .replace("{digest}", &"a".repeat(64))
             .replace("{tool}", "node")
             .replace("{action}", "start");
-        let filled = NUMBERED
-            .iter()
-            .fold(filled, |path, name| path.replace(name, "999"));
+        let filled = NUMBERED.iter().fold(filled, |path, name| path.replace(name, "999"));
         let url = format!("{}{filled}?wait=false", cluster.url);
         for sender in &senders {
             let seen = sender.send(&url, method).await;
             let expected = expected(path, *permission, sender.caller);
             if seen != expected {
-                mismatches.push(format!(
-                    "{method} {path} by {:?}: {seen:?}, not {expected:?}",
-                    sender.caller
-                ));
+                mismatches.push(format!("{method} {path} by {:?}: {seen:?}, not {expected:?}", sender.caller));
             }
         }
     }

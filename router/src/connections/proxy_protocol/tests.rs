@@ -13,10 +13,7 @@ const V4: &[u8] = &[192, 0, 2, 7, 192, 0, 2, 1, 0xc8, 0x22, 1, 0xbb];
 
 /// Checks that the header is understood, also with data after it, and that every part of it is recognized as a start.
 fn check(header: &[u8], client: Option<&str>) {
-    let expected = ParseOutcome::Whole {
-        length: header.len(),
-        client: client.map(|client| client.parse().unwrap()),
-    };
+    let expected = ParseOutcome::Whole { length: header.len(), client: client.map(|client| client.parse().unwrap()) };
     assert_eq!(parse(header), expected);
     assert_eq!(parse(&[header, b"GET / HTTP/1.1\r\n"].concat()), expected);
     for length in 0..header.len() {
@@ -26,14 +23,8 @@ fn check(header: &[u8], client: Option<&str>) {
 
 #[test]
 fn both_protocol_versions_carry_the_client_address() {
-    check(
-        b"PROXY TCP4 192.0.2.7 192.0.2.1 51234 443\r\n",
-        Some("192.0.2.7:51234"),
-    );
-    check(
-        b"PROXY TCP6 2001:db8::7 2001:db8::1 51234 443\r\n",
-        Some("[2001:db8::7]:51234"),
-    );
+    check(b"PROXY TCP4 192.0.2.7 192.0.2.1 51234 443\r\n", Some("192.0.2.7:51234"));
+    check(b"PROXY TCP6 2001:db8::7 2001:db8::1 51234 443\r\n", Some("[2001:db8::7]:51234"));
     check(&binary(0x21, 0x11, V4), Some("192.0.2.7:51234"));
     let with_tlv = [V4, &[0x04, 0, 3, 1, 2, 3]].concat();
     check(&binary(0x21, 0x11, &with_tlv), Some("192.0.2.7:51234"));
@@ -55,13 +46,7 @@ fn header_without_a_client_address_is_accepted() {
 
 #[test]
 fn other_protocols_are_not_mistaken_for_a_proxy_header() {
-    for other in [
-        &b"GET / HTTP/1.1"[..],
-        b"PROPFIND /",
-        b"PRI * ",
-        b"\x16\x03\x01",
-        b"\r\nG",
-    ] {
+    for other in [&b"GET / HTTP/1.1"[..], b"PROPFIND /", b"PRI * ", b"\x16\x03\x01", b"\r\nG"] {
         assert_eq!(parse(other), ParseOutcome::Absent);
     }
 }

@@ -7,12 +7,7 @@ use super::*;
 fn map(fields: &[(&str, &str)]) -> HeaderMap {
     fields
         .iter()
-        .map(|(name, value)| {
-            (
-                HeaderName::from_bytes(name.as_bytes()).unwrap(),
-                HeaderValue::from_str(value).unwrap(),
-            )
-        })
+        .map(|(name, value)| (HeaderName::from_bytes(name.as_bytes()).unwrap(), HeaderValue::from_str(value).unwrap()))
         .collect()
 }
 
@@ -35,11 +30,7 @@ fn forward(headers: &mut HeaderMap, is_trusted: bool) -> HeaderValue {
 
 fn check(headers: &HeaderMap, expected: &[(&str, &str)]) {
     for (name, value) in expected {
-        let found: Vec<&str> = headers
-            .get_all(*name)
-            .iter()
-            .map(|found| found.to_str().unwrap())
-            .collect();
+        let found: Vec<&str> = headers.get_all(*name).iter().map(|found| found.to_str().unwrap()).collect();
         assert_eq!(found, [*value], "{name}");
     }
 }
@@ -76,10 +67,7 @@ fn forwarding_headers_from_an_untrusted_client_are_replaced() {
             ("x-real-ip", "10.0.0.1"),
             ("forwarded", "for=10.0.0.1"),
             ("x-request-id", "theirs"),
-            (
-                "traceparent",
-                "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
-            ),
+            ("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"),
         ],
         false,
     );
@@ -91,18 +79,10 @@ fn forwarding_headers_from_an_untrusted_client_are_replaced() {
             ("x-forwarded-host", "App.example:4253"),
             ("x-forwarded-port", "4253"),
             ("x-request-id", "made-here"),
-            (
-                "traceparent",
-                "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
-            ),
+            ("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"),
         ],
     );
-    for stripped in [
-        "x-forwarded-prefix",
-        "x_forwarded_for",
-        "x-real-ip",
-        "forwarded",
-    ] {
+    for stripped in ["x-forwarded-prefix", "x_forwarded_for", "x-real-ip", "forwarded"] {
         assert!(!headers.contains_key(stripped), "{stripped}");
     }
 }
@@ -110,10 +90,7 @@ fn forwarding_headers_from_an_untrusted_client_are_replaced() {
 #[test]
 fn the_port_behind_a_proxy_matches_its_scheme() {
     for (host, port) in [("shop.test", "443"), ("shop.test:8443", "8443")] {
-        let headers = forwarded(
-            &[("x-forwarded-proto", "https"), ("x-forwarded-host", host)],
-            true,
-        );
+        let headers = forwarded(&[("x-forwarded-proto", "https"), ("x-forwarded-host", host)], true);
 
         assert_eq!(headers["x-forwarded-port"], port);
     }
@@ -160,14 +137,7 @@ fn hop_by_hop_headers_are_stripped() {
         ],
         false,
     );
-    check(
-        &headers,
-        &[
-            ("authorization", "Bearer x"),
-            ("host", "App.example:4253"),
-            ("x-forwarded-for", "192.0.2.7"),
-        ],
-    );
+    check(&headers, &[("authorization", "Bearer x"), ("host", "App.example:4253"), ("x-forwarded-for", "192.0.2.7")]);
     for stripped in [
         "connection",
         "x-secret",
@@ -194,11 +164,7 @@ fn upgrade_needs_the_connection_header_and_a_protocol_other_than_http() {
     };
     check("Upgrade", "WebSocket", Some("WebSocket"));
     check("keep-alive, upgrade", "tcp", Some("tcp"));
-    check(
-        "upgrade",
-        "h2c, websocket,  echo/2",
-        Some("websocket, echo/2"),
-    );
+    check("upgrade", "h2c, websocket,  echo/2", Some("websocket, echo/2"));
     check("keep-alive", "websocket", None);
     for http in ["h2c", "H2", "HTTP/2.0", "TLS/1.2, HTTP/1.1", ""] {
         check("upgrade", http, None);
@@ -208,10 +174,7 @@ fn upgrade_needs_the_connection_header_and_a_protocol_other_than_http() {
 
 #[test]
 fn ambiguous_content_length_is_stripped_from_responses() {
-    for fields in [
-        &[("content-length", "5"), ("transfer-encoding", "chunked")][..],
-        &[("content-length", "5, 5")],
-    ] {
+    for fields in [&[("content-length", "5"), ("transfer-encoding", "chunked")][..], &[("content-length", "5, 5")]] {
         let mut headers = map(fields);
         forward_response(&mut headers);
         assert!(headers.is_empty(), "{headers:?}");
@@ -231,13 +194,7 @@ fn only_plain_chunked_transfer_encoding_is_forwarded() {
     check(&[("transfer-encoding", "Chunked")], true);
     check(&[("transfer-encoding", "gzip, chunked")], false);
     check(&[("transfer-encoding", "chunked, chunked")], false);
-    check(
-        &[
-            ("transfer-encoding", "gzip"),
-            ("transfer-encoding", "chunked"),
-        ],
-        false,
-    );
+    check(&[("transfer-encoding", "gzip"), ("transfer-encoding", "chunked")], false);
 }
 
 fn field() -> impl Strategy<Value = (String, String)> {
@@ -298,12 +255,7 @@ fn cookie_headers_are_merged_in_order() {
 
 #[test]
 fn user_header_from_a_trusted_proxy_is_replaced_in_every_spelling() {
-    let forged = |name| {
-        (
-            HeaderName::from_static(name),
-            HeaderValue::from_static("admin"),
-        )
-    };
+    let forged = |name| (HeaderName::from_static(name), HeaderValue::from_static("admin"));
     let mut headers = HeaderMap::from_iter(["x-forwarded-user", "x_forwarded-user"].map(forged));
 
     name_user(&mut headers, "customer");

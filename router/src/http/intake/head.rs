@@ -80,16 +80,12 @@ pub(super) fn has_first_line(bytes: &[u8], seen: usize) -> bool {
         return false;
     }
     let before = bytes.iter().take(seen);
-    !before
-        .skip_while(|byte| matches!(byte, b'\r' | b'\n'))
-        .any(|byte| *byte == b'\n')
+    !before.skip_while(|byte| matches!(byte, b'\r' | b'\n')).any(|byte| *byte == b'\n')
 }
 
 /// True for a path that the `http` crate keeps unchanged.
 fn is_plain(target: &[u8]) -> bool {
-    target.starts_with(b"/")
-        && target.len() <= TARGET_MAX_BYTES
-        && target.iter().copied().all(is_plain_byte)
+    target.starts_with(b"/") && target.len() <= TARGET_MAX_BYTES && target.iter().copied().all(is_plain_byte)
 }
 
 fn is_plain_byte(byte: u8) -> bool {
@@ -130,10 +126,7 @@ fn parse_slow(bytes: &[u8]) -> ParseOutcome {
 /// Turns a head that hyper would reject into one that it accepts; `None` if the head is incomplete.
 fn substitute(bytes: &[u8]) -> Result<Option<SubstituteHead>, Refusal> {
     let mut rest = bytes;
-    while let Some(after) = rest
-        .strip_prefix(b"\r\n")
-        .or_else(|| rest.strip_prefix(b"\n"))
-    {
+    while let Some(after) = rest.strip_prefix(b"\r\n").or_else(|| rest.strip_prefix(b"\n")) {
         rest = after;
     }
     let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
@@ -206,11 +199,7 @@ impl<'line> RequestLine<'line> {
         if parts.next().is_some() || target.is_empty() || !target.iter().all(is_visible) {
             return Err(Refusal::BadTarget);
         }
-        Ok(Self {
-            method,
-            target,
-            minor_version: minor_version(version)?,
-        })
+        Ok(Self { method, target, minor_version: minor_version(version)? })
     }
 
     /// Returns the target in a form that the `http` crate accepts, and the original path if it differs.
@@ -244,10 +233,8 @@ impl<'line> RequestLine<'line> {
         }
         let scheme = target.windows(3).position(|three| three == b"://")?;
         let authority = scheme + 3;
-        let length = target[authority..]
-            .iter()
-            .position(|byte| b"/?#".contains(byte))
-            .unwrap_or(target.len() - authority);
+        let length =
+            target[authority..].iter().position(|byte| b"/?#".contains(byte)).unwrap_or(target.len() - authority);
         Some(target.split_at(authority + length))
     }
 }
@@ -287,9 +274,7 @@ fn refuse(bytes: &[u8], refusal: Refusal) -> ParseOutcome {
         .skip_while(|line| line.is_empty());
     let mut parts = lines.next().unwrap_or_default().split(|byte| *byte == b' ');
     let method = parts.next().filter(|token| is_method(token));
-    let target = parts
-        .next()
-        .map(|target| encoded(target.get(..TARGET_LOGGED_BYTES).unwrap_or(target)));
+    let target = parts.next().map(|target| encoded(target.get(..TARGET_LOGGED_BYTES).unwrap_or(target)));
     let (method, target) = match (method, target) {
         (Some(method), Some(target)) if is_plain(&target) => (method, target),
         (Some(method), Some(_)) => (method, b"/".to_vec()),
@@ -300,24 +285,13 @@ fn refuse(bytes: &[u8], refusal: Refusal) -> ParseOutcome {
         .filter(|line| line.len() < TARGET_LOGGED_BYTES)
         .find_map(|line| {
             let (name, value) = line.split_at_checked("host:".len())?;
-            name.eq_ignore_ascii_case(b"host:")
-                .then(|| value.trim_ascii())
+            name.eq_ignore_ascii_case(b"host:").then(|| value.trim_ascii())
         })
         .filter(|host| host.iter().all(u8::is_ascii_graphic));
-    let head = [
-        method,
-        b" ",
-        &target,
-        b" HTTP/1.1\r\nconnection: close\r\nhost: ",
-        host.unwrap_or_default(),
-        b"\r\n\r\n",
-    ]
-    .concat();
-    ParseOutcome::Other(SubstituteHead {
-        length: bytes.len(),
-        head,
-        original: Some(OriginalHead::Refused(refusal)),
-    })
+    let head =
+        [method, b" ", &target, b" HTTP/1.1\r\nconnection: close\r\nhost: ", host.unwrap_or_default(), b"\r\n\r\n"]
+            .concat();
+    ParseOutcome::Other(SubstituteHead { length: bytes.len(), head, original: Some(OriginalHead::Refused(refusal)) })
 }
 
 #[cfg(test)]

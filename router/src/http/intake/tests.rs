@@ -48,20 +48,13 @@ fn exchange() -> Exchange {
         GET /<4> HTTP/1.1\r\n\r\n";
     Exchange {
         bytes: bytes.to_vec(),
-        framings: vec![
-            BodyFraming::Length(0),
-            BodyFraming::Length(22),
-            BodyFraming::Chunks,
-            BodyFraming::Length(0),
-        ],
+        framings: vec![BodyFraming::Length(0), BodyFraming::Length(22), BodyFraming::Chunks, BodyFraming::Length(0)],
     }
 }
 
 fn expected() -> (Vec<u8>, Vec<Option<OriginalHead>>) {
     let text = String::from_utf8(exchange().bytes).unwrap();
-    let text = text
-        .replace("/\"2\"", "/%222%22")
-        .replace("/<4>", "/%3C4%3E");
+    let text = text.replace("/\"2\"", "/%222%22").replace("/<4>", "/%3C4%3E");
     let target = |text: &'static str| Some(OriginalHead::Target(text.into()));
     let originals = vec![None, target("/\"2\""), None, target("/<4>")];
     (text.into_bytes(), originals)
@@ -105,11 +98,7 @@ fn a_bad_first_line_in_two_packets_is_refused() {
     intake.buffer(b"\r\n");
 
     let mut buffer = [0; 64];
-    assert!(
-        intake
-            .drain_into(&mut ReadBuf::new(&mut buffer), &bypass)
-            .unwrap()
-    );
+    assert!(intake.drain_into(&mut ReadBuf::new(&mut buffer), &bypass).unwrap());
     let refused = OriginalHead::Refused(Refusal::BadVersion);
     assert_eq!(bypass.take_original(), Some(refused));
 }

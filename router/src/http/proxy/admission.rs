@@ -36,9 +36,7 @@ impl From<Refusal> for Diversion {
 
 impl Diversion {
     fn to(status: StatusCode, url: String) -> Self {
-        HeaderValue::try_from(url).map_or(Self::Refused(Refusal::BadTarget), |url| {
-            Self::Redirected(status, url)
-        })
+        HeaderValue::try_from(url).map_or(Self::Refused(Refusal::BadTarget), |url| Self::Redirected(status, url))
     }
 }
 
@@ -78,24 +76,12 @@ async fn wait_for_slot(
         let Some((host_rules, rules)) = find_rules(worker, record, prepared, visit) else {
             return Ok(());
         };
-        let checked = check(
-            worker,
-            ApplicableRules {
-                host_rules: &host_rules,
-                rules: &rules,
-            },
-            prepared,
-            visit,
-        );
+        let checked = check(worker, ApplicableRules { host_rules: &host_rules, rules: &rules }, prepared, visit);
         let held_count = &worker.statistics().requests_held;
         // Maintenance may hold only half as many requests as a worker can: the rest is for switches of releases.
         if matches!(checked, Err(Diversion::Refused(Refusal::Maintenance)))
             && held_count.load(Ordering::Relaxed) < HELD_MAX / 2
-            && let Some(until) = maintenance::hold_until(
-                &rules.spec.restrictions,
-                prepared.address,
-                record.started(),
-            )
+            && let Some(until) = maintenance::hold_until(&rules.spec.restrictions, prepared.address, record.started())
         {
             let _held = HeldRequest::begin(held_count);
             if timeout_at(until.into(), changed).await.is_ok() {
@@ -105,12 +91,8 @@ async fn wait_for_slot(
         checked?;
         let client = record.client();
         let length = u32::try_from(prepared.outgoing.declared_length()).unwrap_or(u32::MAX);
-        let space = client
-            .queue_space
-            .try_acquire_many(length.min(STREAM_WINDOW_BYTES));
-        let timeout = space
-            .as_ref()
-            .map_or(Duration::ZERO, |_| worker.shared.limits.hold);
+        let space = client.queue_space.try_acquire_many(length.min(STREAM_WINDOW_BYTES));
+        let timeout = space.as_ref().map_or(Duration::ZERO, |_| worker.shared.limits.hold);
         record.permit = rules.limiter.acquire_slot(timeout).await?;
         return Ok(());
     }
@@ -146,11 +128,8 @@ fn check(
 ) -> Result<(), Diversion> {
     let uri = prepared.outgoing.uri.clone();
     // The target may be covered by the wildcard that redirects to it.
-    if let Some(target) = host_rules
-        .spec
-        .redirect_to
-        .as_ref()
-        .filter(|target| target.as_str() != prepared.name.as_str())
+    if let Some(target) =
+        host_rules.spec.redirect_to.as_ref().filter(|target| target.as_str() != prepared.name.as_str())
     {
         let location = own::location(visit.visitor.origin_at(target.as_str()), prepared);
         return Err(Diversion::Redirected(
@@ -163,10 +142,7 @@ fn check(
     rules.limiter.count(prepared.address, Instant::now())?;
     if uri.path() == TICKET_PATH {
         let next = login::finish(&mut visit.visitor, uri.query().unwrap_or_default());
-        return Err(Diversion::to(
-            StatusCode::FOUND,
-            next.ok_or(Refusal::BadTicket)?,
-        ));
+        return Err(Diversion::to(StatusCode::FOUND, next.ok_or(Refusal::BadTicket)?));
     }
     if !rules.spec.restrictions.guards.is_empty() {
         authenticate(worker, rules, prepared, visit)?;
@@ -218,9 +194,7 @@ fn authenticate(
     visitor.arrival.key.as_ref().ok_or(Refusal::NoTable)?;
     let (address, now) = (prepared.address, Instant::now());
     let name = password::claimed_name(visitor);
-    let is_limited = name
-        .as_ref()
-        .is_some_and(|name| !rules.limiter.guess_wait(address, name, now).is_zero());
+    let is_limited = name.as_ref().is_some_and(|name| !rules.limiter.guess_wait(address, name, now).is_zero());
     if is_limited {
         // The password is not checked, but a session or an open path still admits the visitor.
         visitor.authorization = None;
@@ -247,34 +221,20 @@ fn authenticate(
 }
 
 /// Asks for a password, or sends a browser to the console.
-fn challenge(
-    worker: &Worker,
-    guard: &Guard,
-    prepared: &PreparedRequest,
-    visit: &mut Visit,
-) -> Diversion {
+fn challenge(worker: &Worker, guard: &Guard, prepared: &PreparedRequest, visit: &mut Visit) -> Diversion {
     let console = login_url(worker, guard, prepared, visit);
     if guard.passwords.is_empty() {
-        return console.map_or(Diversion::Refused(Refusal::LoginRequired), |url| {
-            Diversion::to(StatusCode::FOUND, url)
-        });
+        return console.map_or(Diversion::Refused(Refusal::LoginRequired), |url| Diversion::to(StatusCode::FOUND, url));
     }
     visit.headers.insert(WWW_AUTHENTICATE, password::CHALLENGE);
     // Browsers follow this if the visitor cancels the prompt.
     let refresh = console.and_then(|url| HeaderValue::try_from(format!("0; url={url}")).ok());
-    visit
-        .headers
-        .extend(refresh.map(|refresh| (REFRESH, refresh)));
+    visit.headers.extend(refresh.map(|refresh| (REFRESH, refresh)));
     Refusal::LoginRequired.into()
 }
 
 /// Begins a login; none unless a browser is loading a page.
-fn login_url(
-    worker: &Worker,
-    guard: &Guard,
-    prepared: &PreparedRequest,
-    visit: &mut Visit,
-) -> Option<String> {
+fn login_url(worker: &Worker, guard: &Guard, prepared: &PreparedRequest, visit: &mut Visit) -> Option<String> {
     let (visitor, outgoing) = (&mut visit.visitor, &prepared.outgoing);
     if guard.login.is_none() || !visitor.wants_html || outgoing.method != Method::GET {
         return None;
@@ -282,11 +242,7 @@ fn login_url(
     let hostname = worker.with_table(|table| table.api.clone())?;
     // The console accepts passwords only over HTTPS, except on the visitor's own machine.
     let needs_https = !prepared.is_secure && !hostname.ends_with(".localhost");
-    let secure = if needs_https {
-        own::secure_origin(worker, prepared, &hostname)
-    } else {
-        None
-    };
+    let secure = if needs_https { own::secure_origin(worker, prepared, &hostname) } else { None };
     let console = secure.unwrap_or_else(|| visitor.origin_at(&hostname));
     let secret = format!("{:016x}{:016x}", seed(), seed());
     Some(console + &login::begin(guard, visitor, outgoing.uri.to_string(), &secret)?)

@@ -84,11 +84,7 @@ pub(super) struct ChosenBackend {
 impl ChosenBackend {
     fn new(record: &mut Record, backend: Arc<Backend>, in_flight: InFlight, at: Instant) -> Self {
         record.set_in_flight(in_flight);
-        Self {
-            backend,
-            at,
-            answer_limit: record.answer_limit().unwrap_or_default(),
-        }
+        Self { backend, at, answer_limit: record.answer_limit().unwrap_or_default() }
     }
 }
 
@@ -166,12 +162,7 @@ impl Drop for HeldRequest<'_> {
     }
 }
 
-fn try_choose(
-    worker: &Worker,
-    record: &mut Record,
-    request: &PreparedRequest,
-    failed: &FailedAttempts,
-) -> Selection {
+fn try_choose(worker: &Worker, record: &mut Record, request: &PreparedRequest, failed: &FailedAttempts) -> Selection {
     worker.with_table(|table| find(table, worker, record, request, failed))
 }
 
@@ -202,10 +193,7 @@ fn find(
         let backend = &route.backends[index];
         if failed.excludes(backend) {
             Candidate::Excluded
-        } else if failed.suspects(backend)
-            || backend.trouble.is_avoided()
-            || is_suspect(worker, backend)
-        {
+        } else if failed.suspects(backend) || backend.trouble.is_avoided() || is_suspect(worker, backend) {
             Candidate::Ejected
         } else {
             Candidate::Usable(backend.in_flight())
@@ -222,11 +210,7 @@ fn find(
         None if route.hold && route.backends.is_empty() => Selection::Hold,
         None => {
             record.set_statistics(&route.statistics);
-            Selection::None(if route.is_data_missing {
-                Refusal::DataMissing
-            } else {
-                Refusal::NoBackend
-            })
+            Selection::None(if route.is_data_missing { Refusal::DataMissing } else { Refusal::NoBackend })
         }
     }
 }
@@ -245,12 +229,7 @@ pub(super) async fn connect(
     worker.statistics().backend_connections.add(1);
     let (limit, mesh) = (worker.shared.limits.connect, worker.pool.mesh.get());
     let started = Instant::now();
-    let stream = match worker
-        .shared
-        .dialer
-        .connect_within(backend.destination(), limit)
-        .await
-    {
+    let stream = match worker.shared.dialer.connect_within(backend.destination(), limit).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
             tracing::debug!(instance = backend.instance.0, address = %backend.address, %error, "could not connect to a backend");
@@ -263,11 +242,7 @@ pub(super) async fn connect(
         Err(_elapsed) => {
             backend.reach.record_failure(started, false);
             eject(worker, backend);
-            return Err(if backend.is_overloaded() {
-                Refusal::BackendOverloaded
-            } else {
-                Refusal::BackendUnreachable
-            });
+            return Err(if backend.is_overloaded() { Refusal::BackendOverloaded } else { Refusal::BackendUnreachable });
         }
     };
     backend.reach.clear();
@@ -293,16 +268,9 @@ pub(super) async fn is_unreachable(worker: &Rc<Worker>, backend: &Arc<Backend>) 
     let fatal_errors = [Errno::TIMEDOUT, Errno::HOSTUNREACH, Errno::NETUNREACH];
     let started = Instant::now();
     let was_suspect = backend.is_draining() || worker.pool.is_ejected(backend);
-    let is_unreachable = match timeout(
-        PROBE_TIMEOUT,
-        worker.shared.dialer.connect(backend.destination()),
-    )
-    .await
-    {
+    let is_unreachable = match timeout(PROBE_TIMEOUT, worker.shared.dialer.connect(backend.destination())).await {
         Ok(Ok(_stream)) => false,
-        Ok(Err(error)) => fatal_errors
-            .iter()
-            .any(|errno| error.raw_os_error() == Some(errno.raw_os_error())),
+        Ok(Err(error)) => fatal_errors.iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error())),
         Err(_elapsed) => true,
     };
     if is_unreachable {
@@ -328,8 +296,7 @@ async fn probe(worker: Rc<Worker>, backend: Arc<Backend>) {
     let mut backoff = PROBE_BACKOFF;
     loop {
         let shutdown = worker.force_close.cancelled();
-        if timeout(backoff.next_wait(), shutdown).await.is_ok() || !worker.pool.is_ejected(&backend)
-        {
+        if timeout(backoff.next_wait(), shutdown).await.is_ok() || !worker.pool.is_ejected(&backend) {
             // After this, nothing here would notice its recovery.
             backend.reach.clear();
             return;

@@ -43,12 +43,7 @@ pub(super) struct OutgoingRequest {
 }
 
 impl OutgoingRequest {
-    pub(super) fn new(
-        mut parts: Parts,
-        body: Incoming,
-        client: &Client,
-        record: &mut Record,
-    ) -> Self {
+    pub(super) fn new(mut parts: Parts, body: Incoming, client: &Client, record: &mut Record) -> Self {
         frame(&mut parts, &body);
         let (body, upload) = if body.is_end_stream() {
             (RequestBody::Empty, None)
@@ -111,12 +106,9 @@ impl OutgoingRequest {
         let path = self.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let mut uri = Uri::builder().path_and_query(paths::strip(path.as_bytes(), prefix));
         if purpose == Purpose::Http2 {
-            uri = uri
-                .scheme("http")
-                .authority(self.host().ok_or(Refusal::NoHost)?.as_bytes());
+            uri = uri.scheme("http").authority(self.host().ok_or(Refusal::NoHost)?.as_bytes());
             // gRPC servers require this header.
-            self.headers
-                .insert(TE, HeaderValue::from_static("trailers"));
+            self.headers.insert(TE, HeaderValue::from_static("trailers"));
             if let Some(upload) = &self.upload {
                 upload.is_for_http2.set(true);
             }
@@ -126,30 +118,19 @@ impl OutgoingRequest {
         {
             self.headers.insert(headers::FORWARDED_PREFIX, prefix);
         }
-        let target = self
-            .target
-            .as_ref()
-            .map(|target| paths::strip(target, prefix).into());
-        self.rewritten = Some(Box::new((
-            uri.build().map_err(|_| Refusal::BadTarget)?,
-            target,
-        )));
+        let target = self.target.as_ref().map(|target| paths::strip(target, prefix).into());
+        self.rewritten = Some(Box::new((uri.build().map_err(|_| Refusal::BadTarget)?, target)));
         Ok(())
     }
 
     /// The path for the backend, if the request's URI cannot represent it.
     pub(super) fn backend_target(&self) -> Option<Bytes> {
-        self.rewritten
-            .as_deref()
-            .map_or(&self.target, |(_, target)| target)
-            .clone()
+        self.rewritten.as_deref().map_or(&self.target, |(_, target)| target).clone()
     }
 
     /// The length of the body; 0 if it is unknown.
     pub(super) fn declared_length(&self) -> u64 {
-        self.body
-            .as_ref()
-            .map_or(0, |body| body.size_hint().lower())
+        self.body.as_ref().map_or(0, |body| body.size_hint().lower())
     }
 
     /// Refuses a body that is declared to be larger than `limit`, and cuts off one that turns out to be.
@@ -212,10 +193,7 @@ impl OutgoingRequest {
         if !self.is_replayable {
             let (parts, body) = request.into_parts();
             self.headers = parts.headers;
-            let host = parts
-                .uri
-                .authority()
-                .and_then(|host| HeaderValue::try_from(host.as_str()).ok());
+            let host = parts.uri.authority().and_then(|host| HeaderValue::try_from(host.as_str()).ok());
             self.headers.extend(host.map(|host| (HOST, host)));
             self.body = Some(body);
         }

@@ -26,11 +26,8 @@ pub(super) fn respond(
     prepared: &PreparedRequest,
 ) -> Option<Box<Response<ResponseBody>>> {
     // A proxy in front may have redirected the authority to HTTPS.
-    let answer = challenge(worker, prepared).or_else(|| {
-        (client.scheme == Scheme::Http)
-            .then(|| redirect(worker, record, prepared))
-            .flatten()
-    });
+    let answer = challenge(worker, prepared)
+        .or_else(|| (client.scheme == Scheme::Http).then(|| redirect(worker, record, prepared)).flatten());
     answer.map(Box::new)
 }
 
@@ -48,9 +45,7 @@ fn challenge(worker: &Worker, prepared: &PreparedRequest) -> Option<Response<Res
     } else {
         format!("{token}.{}", thumbprint?)
     };
-    worker
-        .with_table(|table| table.has(prepared.name.as_str()))
-        .then(|| text(StatusCode::OK, answer))
+    worker.with_table(|table| table.has(prepared.name.as_str())).then(|| text(StatusCode::OK, answer))
 }
 
 fn is_token(token: &str) -> bool {
@@ -59,11 +54,7 @@ fn is_token(token: &str) -> bool {
 }
 
 /// Redirects to HTTPS if the application wants that and has a certificate.
-fn redirect(
-    worker: &Worker,
-    record: &mut Record,
-    prepared: &PreparedRequest,
-) -> Option<Response<ResponseBody>> {
+fn redirect(worker: &Worker, record: &mut Record, prepared: &PreparedRequest) -> Option<Response<ResponseBody>> {
     if prepared.is_secure || worker.shared.https.is_none() {
         return None;
     }
@@ -82,20 +73,12 @@ fn redirect(
 
 /// The origin of a hostname with HTTPS; none without a certificate. If a client names a port, there is no load balancer
 /// in between, so the origin has the router's HTTPS port.
-pub(super) fn secure_origin(
-    worker: &Worker,
-    prepared: &PreparedRequest,
-    hostname: &str,
-) -> Option<String> {
+pub(super) fn secure_origin(worker: &Worker, prepared: &PreparedRequest, hostname: &str) -> Option<String> {
     let https = worker.shared.https.as_ref()?.port.to_str().ok()?;
     worker.shared.tls.current().find(hostname)?;
     let port = prepared.outgoing.host()?.to_str().ok()?.split(':').nth(1);
     let has_port = port.is_some_and(|port| !port.is_empty() && port != "80") && https != "443";
-    Some(if has_port {
-        format!("https://{hostname}:{https}")
-    } else {
-        format!("https://{hostname}")
-    })
+    Some(if has_port { format!("https://{hostname}:{https}") } else { format!("https://{hostname}") })
 }
 
 /// The URL of the request at another origin.

@@ -72,28 +72,19 @@ impl PreparedRequest {
         record.set_request_id(id);
         let mut address = client.remote.ip();
         if client.is_trusted
-            && let Some(visitor) =
-                headers::name_visitor(headers, |address| worker.is_trusted(address))
+            && let Some(visitor) = headers::name_visitor(headers, |address| worker.is_trusted(address))
         {
             record.set_visitor(visitor);
             address = visitor;
         }
-        let is_secure = client.scheme == Scheme::Https
-            || (client.is_trusted && headers::is_forwarded_https(headers));
+        let is_secure = client.scheme == Scheme::Https || (client.is_trusted && headers::is_forwarded_https(headers));
         let upgrade = upgrade.map(|(protocol, client_side)| {
             headers::request_upgrade(headers, protocol);
             client_side
         });
         let mut outgoing = OutgoingRequest::new(parts, body, client, record);
         outgoing.target = target;
-        Ok(Box::new(Self {
-            name,
-            outgoing,
-            upgrade,
-            is_secure,
-            address,
-            visit: None,
-        }))
+        Ok(Box::new(Self { name, outgoing, upgrade, is_secure, address, visit: None }))
     }
 
     pub(super) fn access_request(&self) -> AccessRequest {
@@ -112,9 +103,7 @@ impl PreparedRequest {
 
     /// Adapts the request to the chosen backend, and returns the kind of connection that it needs.
     pub(super) fn adapt(&mut self, record: &Record) -> Result<Purpose, Refusal> {
-        let rules = record
-            .in_flight()
-            .and_then(|chosen| chosen.route().rules.as_deref());
+        let rules = record.in_flight().and_then(|chosen| chosen.route().rules.as_deref());
         let purpose = match rules.map(|rules| rules.spec.forwarding.protocol) {
             Some(BackendProtocol::Tcp) => return Err(Refusal::NotHttp),
             _ if self.upgrade.is_some() => Purpose::Upgrade,

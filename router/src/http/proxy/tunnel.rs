@@ -42,10 +42,7 @@ pub(super) fn accept(
     headers::forward_response(&mut parts.headers);
     headers::request_upgrade(&mut parts.headers, protocol);
     parts.version = Version::HTTP_11;
-    let tunnel = Tunnel {
-        client_side,
-        backend_side,
-    };
+    let tunnel = Tunnel { client_side, backend_side };
     Ok((Response::from_parts(parts, ResponseBody::text("")), tunnel))
 }
 
@@ -75,21 +72,10 @@ impl Tunnel {
     }
 }
 
-async fn relay(
-    worker: &Worker,
-    client: &Client,
-    record: &mut Record,
-    client_side: Upgraded,
-    backend_side: Upgraded,
-) {
+async fn relay(worker: &Worker, client: &Client, record: &mut Record, client_side: Upgraded, backend_side: Upgraded) {
     let mut client_side = TokioIo::new(client_side);
     let mut backend_side = TokioIo::new(backend_side);
-    let copy = copy_bidirectional_with_sizes(
-        &mut client_side,
-        &mut backend_side,
-        BUFFER_BYTES,
-        BUFFER_BYTES,
-    );
+    let copy = copy_bidirectional_with_sizes(&mut client_side, &mut backend_side, BUFFER_BYTES, BUFFER_BYTES);
     let idle = client.activity.until_idle(record.timeouts().idle);
     tokio::select! {
         copied = copy => match copied {

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use common::rules::Restrictions;
 use http::header::{
-    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, SET_COOKIE,
-    STRICT_TRANSPORT_SECURITY,
+    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, SET_COOKIE, STRICT_TRANSPORT_SECURITY,
 };
 use http::{HeaderMap, HeaderValue, Method, Response, Version};
 use node::tls::wall_clock;
@@ -63,10 +62,7 @@ impl Visit {
     }
 
     /// The route of a hostname in the release that the visitor gets.
-    pub(super) fn choose_release<'a>(
-        &mut self,
-        host: &'a Arc<CompiledRoute>,
-    ) -> &'a Arc<CompiledRoute> {
+    pub(super) fn choose_release<'a>(&mut self, host: &'a Arc<CompiledRoute>) -> &'a Arc<CompiledRoute> {
         if self.bucket == u64::MAX
             && let Some(weighted) = &host.weighted
         {
@@ -76,16 +72,9 @@ impl Visit {
     }
 
     /// Completes a response of the application or of the router.
-    pub(super) fn finish(
-        mut self: Box<Self>,
-        record: &Record,
-        response: &mut Response<ResponseBody>,
-    ) {
+    pub(super) fn finish(mut self: Box<Self>, record: &Record, response: &mut Response<ResponseBody>) {
         let route = self.route.take();
-        let Some((route, rules)) = route
-            .as_ref()
-            .and_then(|route| Some((route, route.rules.as_ref()?)))
-        else {
+        let Some((route, rules)) = route.as_ref().and_then(|route| Some((route, route.rules.as_ref()?))) else {
             return;
         };
         if let Some(refusal) = record.refusal() {
@@ -94,9 +83,7 @@ impl Visit {
             if let Some(cookie) = &rules.sticky_cookie {
                 sticky::pin_to(chosen.backend().instance, cookie, &mut self.visitor);
             }
-            if rules.spec.forwarding.compress
-                && compression::should_compress(response.status(), response.headers())
-            {
+            if rules.spec.forwarding.compress && compression::should_compress(response.status(), response.headers()) {
                 compression::vary(response.headers_mut());
                 if self.wants_gzip {
                     let compressor = Compressor::begin(response.headers_mut());
@@ -116,17 +103,10 @@ impl Visit {
         if self.visitor.arrival.is_secure
             && let Some(hsts) = &route.hsts
         {
-            headers
-                .entry(STRICT_TRANSPORT_SECURITY)
-                .or_insert_with(|| hsts.clone());
+            headers.entry(STRICT_TRANSPORT_SECURITY).or_insert_with(|| hsts.clone());
         }
         // Blocking an address does not make a site private.
-        let Restrictions {
-            networks,
-            guards,
-            maintenance,
-            ..
-        } = &rules.spec.restrictions;
+        let Restrictions { networks, guards, maintenance, .. } = &rules.spec.restrictions;
         let is_public = networks.is_empty() && guards.is_empty() && maintenance.is_empty();
         if !self.visitor.new_cookies.is_empty() || !is_public {
             caching::make_private(headers);
@@ -137,12 +117,7 @@ impl Visit {
     }
 
     /// Adds `Retry-After` and the custom page to an error of the router.
-    fn explain(
-        &mut self,
-        refusal: Refusal,
-        rules: &CompiledRules,
-        response: &mut Response<ResponseBody>,
-    ) {
+    fn explain(&mut self, refusal: Refusal, rules: &CompiledRules, response: &mut Response<ResponseBody>) {
         let address = self.visitor.arrival.address;
         let maintenance = match refusal {
             Refusal::Maintenance => maintenance::blocking(&rules.spec.restrictions, address),
@@ -156,22 +131,12 @@ impl Visit {
             Refusal::QueueFull => Some(Duration::from_secs(1)),
             _ => maintenance.map(|maintenance| maintenance.retry_after.duration()),
         };
-        self.headers
-            .extend(wait.map(|wait| (RETRY_AFTER, HeaderValue::from(wait.as_secs()))));
-        let status_page = rules
-            .spec
-            .pages
-            .iter()
-            .find(|page| refusal.status() == page.status);
-        let digest = maintenance
-            .and_then(|maintenance| maintenance.page.as_ref())
-            .or_else(|| Some(&status_page?.page));
+        self.headers.extend(wait.map(|wait| (RETRY_AFTER, HeaderValue::from(wait.as_secs()))));
+        let status_page = rules.spec.pages.iter().find(|page| refusal.status() == page.status);
+        let digest = maintenance.and_then(|maintenance| maintenance.page.as_ref()).or_else(|| Some(&status_page?.page));
         if let Some(page) = digest.and_then(|digest| rules.pages.get(digest)) {
             *response.body_mut() = ResponseBody::text(page.clone());
-            self.headers.insert(
-                CONTENT_TYPE,
-                HeaderValue::from_static("text/html; charset=utf-8"),
-            );
+            self.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
         }
     }
 }
@@ -179,43 +144,20 @@ impl Visit {
 /// Checks the access rules again if the table has changed while a request waited. Returns the index of the backend that
 /// the visitor sticks to.
 #[inline]
-pub(super) fn recheck(
-    visit: Option<&Visit>,
-    route: &Arc<CompiledRoute>,
-) -> Result<Option<usize>, Refusal> {
+pub(super) fn recheck(visit: Option<&Visit>, route: &Arc<CompiledRoute>) -> Result<Option<usize>, Refusal> {
     let Some(rules) = &route.rules else {
         return Ok(None);
     };
     let restrictions = &rules.spec.restrictions;
-    let Some(Visit {
-        visitor,
-        request,
-        route: admitted,
-        ..
-    }) = visit
-    else {
-        return (restrictions.networks.is_empty()
-            && restrictions.blocked.is_empty()
-            && restrictions.guards.is_empty())
-        .then_some(None)
-        .ok_or(Refusal::NoBackend);
+    let Some(Visit { visitor, request, route: admitted, .. }) = visit else {
+        return (restrictions.networks.is_empty() && restrictions.blocked.is_empty() && restrictions.guards.is_empty())
+            .then_some(None)
+            .ok_or(Refusal::NoBackend);
     };
-    if !admitted
-        .as_ref()
-        .is_some_and(|admitted| Arc::ptr_eq(admitted, route))
-    {
+    if !admitted.as_ref().is_some_and(|admitted| Arc::ptr_eq(admitted, route)) {
         access::check_address(restrictions, visitor.arrival.address)?;
-        access::identify(&restrictions.guards, visitor, request)
-            .map_err(|_| Refusal::LoginRequired)?;
+        access::identify(&restrictions.guards, visitor, request).map_err(|_| Refusal::LoginRequired)?;
     }
-    let instance = rules
-        .sticky_cookie
-        .as_ref()
-        .and_then(|cookie| sticky::instance(cookie, visitor));
-    Ok(instance.and_then(|instance| {
-        route
-            .backends
-            .iter()
-            .position(|backend| backend.instance == instance)
-    }))
+    let instance = rules.sticky_cookie.as_ref().and_then(|cookie| sticky::instance(cookie, visitor));
+    Ok(instance.and_then(|instance| route.backends.iter().position(|backend| backend.instance == instance)))
 }

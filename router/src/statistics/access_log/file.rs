@@ -23,12 +23,7 @@ impl LogFile {
     pub(super) fn open(path: PathBuf) -> std::io::Result<Self> {
         let file = OpenOptions::new().create(true).append(true).open(&path)?;
         let length = file.metadata()?.len();
-        Ok(Self {
-            path,
-            file,
-            length,
-            has_failed: false,
-        })
+        Ok(Self { path, file, length, has_failed: false })
     }
 
     /// Appends complete lines.
@@ -95,15 +90,6 @@ mod tests {
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect();
         names.sort();
-        assert_eq!(
-            names,
-            [
-                "access.log",
-                "access.log.1",
-                "access.log.2",
-                "access.log.3",
-                "access.log.4"
-            ]
-        );
+        assert_eq!(names, ["access.log", "access.log.1", "access.log.2", "access.log.3", "access.log.4"]);
     }
 }

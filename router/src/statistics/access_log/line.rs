@@ -65,8 +65,7 @@ impl Clock {
             let last = digits.iter().rposition(|digit| *digit > 0).unwrap_or(0);
             self.text.push('.');
             let digits = digits.iter().take(last + 1);
-            self.text
-                .extend(digits.filter_map(|digit| char::from_digit(*digit, 10)));
+            self.text.extend(digits.filter_map(|digit| char::from_digit(*digit, 10)));
         }
         self.text.push('Z');
         &self.text
@@ -157,10 +156,7 @@ mod tests {
 
     #[test]
     fn a_line_is_one_json_object_without_the_query() {
-        let (uri, host) = (
-            Uri::from_static("/secret?token=x"),
-            HeaderValue::from_static("a.test"),
-        );
+        let (uri, host) = (Uri::from_static("/secret?token=x"), HeaderValue::from_static("a.test"));
         let line = Line {
             time: SystemTime::UNIX_EPOCH,
             remote: "192.0.2.7:1234",

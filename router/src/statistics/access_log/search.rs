@@ -45,8 +45,7 @@ pub(crate) fn search(directory: &Path, request: NodeLogSearch) -> io::Result<Fou
     let search = request.search;
     let mut windows = windows(directory)?;
     if let Some(until) = search.until {
-        let count =
-            windows.partition_point(|window| window.begins_before(until.after(REORDER_MAX)));
+        let count = windows.partition_point(|window| window.begins_before(until.after(REORDER_MAX)));
         windows.truncate(count);
     }
     let since = search.since.unwrap_or_default().before(REORDER_MAX);
@@ -54,20 +53,15 @@ pub(crate) fn search(directory: &Path, request: NodeLogSearch) -> io::Result<Fou
     windows.drain(..too_old.saturating_sub(1));
     let filter = RequestFilter {
         // Quotes in paths and hostnames are escaped, so clients cannot forge this.
-        application: Pattern::new(Some(&format!(
-            "\"application_id\":{},",
-            request.application
-        )))?,
+        application: Pattern::new(Some(&format!("\"application_id\":{},", request.application)))?,
         text: Pattern::new(search.grep.as_deref())?,
         search,
     };
     let Some(count) = filter.search.tail else {
-        return Ok(Box::new(windows.into_iter().flat_map(
-            move |window| match filter.apply(&window) {
-                Ok(lines) => lines.into_iter().map(Some).chain([None]).map(Ok).collect(),
-                Err(error) => vec![Err(error)],
-            },
-        )));
+        return Ok(Box::new(windows.into_iter().flat_map(move |window| match filter.apply(&window) {
+            Ok(lines) => lines.into_iter().map(Some).chain([None]).map(Ok).collect(),
+            Err(error) => vec![Err(error)],
+        })));
     };
     Ok(LastLines::collect(count, move |last| {
         let Some(window) = windows.pop() else {
@@ -76,10 +70,7 @@ pub(crate) fn search(directory: &Path, request: NodeLogSearch) -> io::Result<Fou
         for line in filter.apply(&window)? {
             last.push(line);
         }
-        if window
-            .time()
-            .is_some_and(|time| !last.wants(time.after(REORDER_MAX)))
-        {
+        if window.time().is_some_and(|time| !last.wants(time.after(REORDER_MAX))) {
             windows.clear();
         }
         Ok(ControlFlow::Continue(()))
@@ -101,10 +92,7 @@ fn windows(directory: &Path) -> io::Result<Vec<Window>> {
         }
         inodes.push(metadata.ino());
         let numbers = (0..metadata.len().div_ceil(WINDOW_BYTES)).rev();
-        windows.extend(numbers.map(|number| Window {
-            file: Arc::clone(&file),
-            start: number * WINDOW_BYTES,
-        }));
+        windows.extend(numbers.map(|number| Window { file: Arc::clone(&file), start: number * WINDOW_BYTES }));
     }
     windows.reverse();
     Ok(windows)
@@ -138,10 +126,7 @@ impl Window {
 
     /// A window without a line is the end of a file, and counts as its predecessor.
     fn begins_before(&self, time: Timestamp) -> bool {
-        let earlier = || Self {
-            file: Arc::clone(&self.file),
-            start: self.start.saturating_sub(WINDOW_BYTES),
-        };
+        let earlier = || Self { file: Arc::clone(&self.file), start: self.start.saturating_sub(WINDOW_BYTES) };
         let start_time = self.time().or_else(|| earlier().time());
         start_time.is_none_or(|start_time| start_time < time)
     }
@@ -161,9 +146,7 @@ impl RequestFilter {
         let mut lines: Vec<_> = matching.filter_map(|range| parse(&bytes[range])).collect();
         lines.retain(|line| {
             self.search.covers(line.time)
-                && self
-                    .search
-                    .selects(line.instance, line.instance_type.as_ref())
+                && self.search.selects(line.instance, line.instance_type.as_ref())
                 && self.text.matches(line.line.as_bytes())
         });
         lines.sort_by_key(|line| line.time);
@@ -235,35 +218,19 @@ mod tests {
     }
 
     fn found(log: &tempfile::TempDir, wanted: LogSearch) -> Vec<u64> {
-        let request = NodeLogSearch {
-            application: ApplicationId(1),
-            search: wanted,
-            except: [].into(),
-        };
+        let request = NodeLogSearch { application: ApplicationId(1), search: wanted, except: [].into() };
         let lines = search(log.path(), request).unwrap();
-        lines
-            .filter_map(Result::unwrap)
-            .map(|line| line.time.0 / 10)
-            .collect()
+        lines.filter_map(Result::unwrap).map(|line| line.time.0 / 10).collect()
     }
 
     #[test]
     fn each_request_of_the_application_is_found_once_and_in_order() {
         let log = log();
         let even = |numbers: std::ops::Range<u64>| numbers.step_by(2).collect::<Vec<_>>();
-        let period = LogSearch {
-            since: Some(Timestamp(60_000)),
-            until: Some(Timestamp(105_000)),
-            ..LogSearch::default()
-        };
-        let last = LogSearch {
-            tail: Some(2000),
-            ..period.clone()
-        };
-        let one = LogSearch {
-            grep: Some("ID=R11998".to_owned()),
-            ..LogSearch::default()
-        };
+        let period =
+            LogSearch { since: Some(Timestamp(60_000)), until: Some(Timestamp(105_000)), ..LogSearch::default() };
+        let last = LogSearch { tail: Some(2000), ..period.clone() };
+        let one = LogSearch { grep: Some("ID=R11998".to_owned()), ..LogSearch::default() };
 
         assert_eq!(found(&log, LogSearch::default()), even(0..12_000));
         assert_eq!(found(&log, period), even(6000..10_500));

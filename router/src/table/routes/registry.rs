@@ -48,10 +48,7 @@ fn to_api(api_proxy: SocketAddr) -> Route {
         weighted: None,
         hold: false,
         lacks_data: false,
-        timeouts: TimeoutsSpec {
-            answer: Some(API_TIMEOUT),
-            idle: None,
-        },
+        timeouts: TimeoutsSpec { answer: Some(API_TIMEOUT), idle: None },
         https: HttpsSpec::default(),
     }
 }
@@ -141,9 +138,7 @@ impl Registry {
             compiled.exact.insert(host.as_str().into(), Arc::new(route));
         }
         let before = std::mem::replace(&mut self.statistics, statistics);
-        let removed = before
-            .into_iter()
-            .filter(|(key, _)| !self.statistics.contains_key(key));
+        let removed = before.into_iter().filter(|(key, _)| !self.statistics.contains_key(key));
         self.retired.retire(removed.map(|(_, counters)| counters));
         for known in self.backends.values() {
             known.backend.set_draining(known.removed_in.is_some());
@@ -163,19 +158,10 @@ impl Registry {
         has_rules: bool,
         statistics: &mut HashMap<(ApplicationId, InstanceTypeName), Arc<RouteStatistics>>,
     ) -> CompiledRoute {
-        let backends = route
-            .backends
-            .iter()
-            .map(|backend| self.backend(route, backend))
-            .collect();
+        let backends = route.backends.iter().map(|backend| self.backend(route, backend)).collect();
         let paths = route.paths.iter().rev();
         let paths = paths
-            .map(|(prefix, route)| {
-                (
-                    prefix.as_str().into(),
-                    Arc::new(self.compile_route(route, has_rules, statistics)),
-                )
-            })
+            .map(|(prefix, route)| (prefix.as_str().into(), Arc::new(self.compile_route(route, has_rules, statistics))))
             .collect();
         let weighted = route.weighted.as_ref().map(|weighted| CompiledWeight {
             version: weighted.version,
@@ -230,23 +216,11 @@ impl Registry {
         });
         self.numbers += 1;
         let tallies = self.tallies(route, Some(source));
-        let mut backend = Backend::new(
-            self.numbers,
-            slot,
-            source,
-            tallies,
-            Arc::clone(&self.report),
-        );
+        let mut backend = Backend::new(self.numbers, slot, source, tallies, Arc::clone(&self.report));
         let sleep = source.sleep.clone().zip(self.waker.clone());
         backend.lease = sleep.map(|(sleep, waker)| Box::new(AwakeLease::new(sleep, waker)));
         let backend = Arc::new(backend);
-        self.backends.insert(
-            key,
-            KnownBackend {
-                backend: Arc::clone(&backend),
-                removed_in: None,
-            },
-        );
+        self.backends.insert(key, KnownBackend { backend: Arc::clone(&backend), removed_in: None });
         backend
     }
 
@@ -271,11 +245,7 @@ impl Registry {
             free_slots.push(known.backend.slot);
             false
         });
-        for known in self
-            .backends
-            .values()
-            .filter(|known| known.removed_in.is_none())
-        {
+        for known in self.backends.values().filter(|known| known.removed_in.is_none()) {
             counts.remove(&known.backend.instance);
         }
         counts
@@ -297,17 +267,12 @@ impl Registry {
     /// The backends that might fall asleep although they have requests in flight.
     pub(crate) fn to_keep_awake(&self) -> Vec<Arc<Backend>> {
         let all = self.backends.values().map(|known| &known.backend);
-        all.filter(|backend| backend.in_flight() > 0 && backend.may_sleep())
-            .cloned()
-            .collect()
+        all.filter(|backend| backend.in_flight() > 0 && backend.may_sleep()).cloned().collect()
     }
 
     /// Requests in flight to any backend.
     pub(crate) fn in_flight(&self) -> u64 {
-        self.backends
-            .values()
-            .map(|known| known.backend.in_flight())
-            .sum()
+        self.backends.values().map(|known| known.backend.in_flight()).sum()
     }
 }
 
@@ -346,10 +311,7 @@ mod tests {
         RoutingTable {
             cluster: String::new(),
             generation: Generation(generation),
-            routes: routes
-                .iter()
-                .map(|(pattern, route)| ((*pattern).to_owned(), route.clone()))
-                .collect(),
+            routes: routes.iter().map(|(pattern, route)| ((*pattern).to_owned(), route.clone())).collect(),
             api: None,
             former_apis: Vec::new(),
             has_rules: false,
@@ -365,17 +327,11 @@ mod tests {
     fn the_most_specific_pattern_wins() {
         let table = table(
             1,
-            &[
-                ("a.example.com", route(1, &[])),
-                ("*.example.com", route(2, &[])),
-                ("*.b.example.com", route(3, &[])),
-            ],
+            &[("a.example.com", route(1, &[])), ("*.example.com", route(2, &[])), ("*.b.example.com", route(3, &[]))],
         );
         let compiled = registry().compile(&table);
         let owner = |host: &str| {
-            let found = compiled
-                .lookup(host)
-                .map(|route| route.statistics.labels.application);
+            let found = compiled.lookup(host).map(|route| route.statistics.labels.application);
             let expected = table.lookup(host).map(|route| route.application);
             assert_eq!(found, expected, "{host}");
             found.map(|application| application.0)
@@ -398,18 +354,11 @@ mod tests {
 
         let second = registry.compile(&table(2, &[("a.test", route(1, &[]))]));
         assert!(second.lookup("a.test").unwrap().backends.is_empty());
-        assert_eq!(
-            registry.draining(Generation(1)),
-            BTreeMap::from([(InstanceId(7), 1)])
-        );
+        assert_eq!(registry.draining(Generation(1)), BTreeMap::from([(InstanceId(7), 1)]));
         drop(request);
 
         assert_eq!(registry.draining(Generation(1)), BTreeMap::new());
-        assert_eq!(
-            registry.backends.len(),
-            1,
-            "a worker may still use the first table"
-        );
+        assert_eq!(registry.backends.len(), 1, "a worker may still use the first table");
         assert_eq!(registry.draining(Generation(2)), BTreeMap::new());
         assert_eq!(registry.backends.len(), 0);
     }
@@ -429,10 +378,7 @@ mod tests {
         let mut registry = registry();
         let first = registry.compile(&table(1, &[("a.test", route(1, &[7]))]));
         let second = registry.compile(&table(2, &[("b.test", route(1, &[8]))]));
-        assert!(Arc::ptr_eq(
-            &first.lookup("a.test").unwrap().statistics,
-            &second.lookup("b.test").unwrap().statistics
-        ));
+        assert!(Arc::ptr_eq(&first.lookup("a.test").unwrap().statistics, &second.lookup("b.test").unwrap().statistics));
     }
 
     #[test]
@@ -443,9 +389,7 @@ mod tests {
             generation += 1;
             let names: Vec<String> = applications.iter().map(|id| format!("{id}.test")).collect();
             let routes = names.iter().zip(applications);
-            let routes: Vec<_> = routes
-                .map(|(name, id)| (&**name, route(*id, &[])))
-                .collect();
+            let routes: Vec<_> = routes.map(|(name, id)| (&**name, route(*id, &[]))).collect();
             registry.compile(&table(generation, &routes))
         };
         let count = |table: &CompiledTable, host: &str| {
@@ -454,9 +398,7 @@ mod tests {
         };
         let sum = |registry: &Registry| -> u64 {
             let all = registry.statistics_of_all_time();
-            all.iter()
-                .map(|one| one.sum(|counters| &counters.aborted))
-                .sum()
+            all.iter().map(|one| one.sum(|counters| &counters.aborted)).sum()
         };
 
         let first = publish(&mut registry, &[1, 2, 3]);

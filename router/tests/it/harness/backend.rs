@@ -44,17 +44,11 @@ impl Application {
         let waiting = Arc::clone(&gate);
         let routes = Router::new()
             .route("/", any(move || async move { name }))
-            .route(
-                "/echo",
-                any(|request: Request| async { request.into_body() }),
-            )
+            .route("/echo", any(|request: Request| async { request.into_body() }))
             .route("/collect", any(|body: axum::body::Bytes| async { body }))
             .route("/headers", any(show_headers))
             .route("/large", get(|| async { &LARGE[..] }))
-            .route(
-                "/path/{*rest}",
-                any(|request: Request| async move { request.uri().to_string() }),
-            )
+            .route("/path/{*rest}", any(|request: Request| async move { request.uri().to_string() }))
             .route(
                 "/wait",
                 get(move || async move {
@@ -69,13 +63,7 @@ impl Application {
         let server = tokio::spawn(async move {
             axum::serve(listener, routes).await.unwrap();
         });
-        Self {
-            address,
-            gate,
-            requests,
-            reserved,
-            server,
-        }
+        Self { address, gate, requests, reserved, server }
     }
 
     pub(crate) fn requests(&self) -> usize {
@@ -90,10 +78,7 @@ impl Application {
     pub(crate) async fn stop(self) -> StoppedApp {
         let address = self.address;
         self.server.abort();
-        super::eventually("the listener is gone", || {
-            std::net::TcpStream::connect(address).is_err()
-        })
-        .await;
+        super::eventually("the listener is gone", || std::net::TcpStream::connect(address).is_err()).await;
         let reserved = self.reserved.try_clone().unwrap();
         StoppedApp { address, reserved }
     }
@@ -121,10 +106,7 @@ impl Drop for Application {
 async fn show_headers(request: Request) -> axum::response::Response {
     let mut text = String::new();
     for (name, value) in request.headers() {
-        text.push_str(&format!(
-            "{name}: {}\n",
-            String::from_utf8_lossy(value.as_bytes())
-        ));
+        text.push_str(&format!("{name}: {}\n", String::from_utf8_lossy(value.as_bytes())));
     }
     Body::from(text).into_response()
 }
@@ -153,11 +135,7 @@ impl Script {
                 tokio::spawn(serve(stream, number));
             }
         });
-        Self {
-            address,
-            connections,
-            server,
-        }
+        Self { address, connections, server }
     }
 
     /// A backend that keeps what it is sent and answers nothing, unless `answer` finds something.

@@ -74,9 +74,7 @@ impl Pacemaker {
     }
 
     async fn serve(shared: Shared) -> Self {
-        let listener = TcpListener::bind(testing::reserved_address())
-            .await
-            .unwrap();
+        let listener = TcpListener::bind(testing::reserved_address()).await.unwrap();
         let address = listener.local_addr().unwrap();
         let hanging: Arc<watch::Sender<bool>> = Arc::default();
         let routes = Router::new()
@@ -88,12 +86,7 @@ impl Pacemaker {
         let server = tokio::spawn(async move {
             axum::serve(listener, routes).await.unwrap();
         });
-        Self {
-            address,
-            shared,
-            server,
-            hanging,
-        }
+        Self { address, shared, server, hanging }
     }
 
     /// Takes requests and answers none of them, or answers again.
@@ -127,9 +120,7 @@ impl Pacemaker {
 
     pub(crate) fn publish(&self, routes: &[(&str, Route)]) -> Generation {
         let generation = Generation(self.shared.table.borrow().generation.0 + 1);
-        self.shared
-            .table
-            .send_replace(super::table(generation, routes));
+        self.shared.table.send_replace(super::table(generation, routes));
         generation
     }
 
@@ -166,13 +157,7 @@ impl Pacemaker {
     /// Requests in flight to `instance`, as last reported.
     pub(crate) fn in_flight(&self, instance: u64) -> Option<u64> {
         let report = self.last_report()?;
-        Some(
-            report
-                .in_flight
-                .get(&InstanceId(instance))
-                .copied()
-                .unwrap_or(0),
-        )
+        Some(report.in_flight.get(&InstanceId(instance)).copied().unwrap_or(0))
     }
 }
 
@@ -182,11 +167,7 @@ impl Drop for Pacemaker {
     }
 }
 
-async fn wait_while_hanging(
-    State(hanging): State<Arc<watch::Sender<bool>>>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn wait_while_hanging(State(hanging): State<Arc<watch::Sender<bool>>>, request: Request, next: Next) -> Response {
     let mut level = hanging.subscribe();
     level.wait_for(|hangs| !hangs).await.unwrap();
     let answer = next.run(request).await;

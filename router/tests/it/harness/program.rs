@@ -23,10 +23,7 @@ impl Port {
         reserved.set_reuse_address(true).unwrap();
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         reserved.bind(&any.into()).unwrap();
-        Self {
-            address: reserved.local_addr().unwrap().as_socket().unwrap(),
-            _reserved: reserved,
-        }
+        Self { address: reserved.local_addr().unwrap().as_socket().unwrap(), _reserved: reserved }
     }
 }
 
@@ -48,16 +45,8 @@ impl Program {
             .process_group(0)
             .spawn()
             .unwrap();
-        let program = Self {
-            address: port.address,
-            process,
-            _port: port,
-            _directory: directory,
-        };
-        eventually("the server listens", || {
-            std::net::TcpStream::connect(program.address).is_ok()
-        })
-        .await;
+        let program = Self { address: port.address, process, _port: port, _directory: directory };
+        eventually("the server listens", || std::net::TcpStream::connect(program.address).is_ok()).await;
         program
     }
 }

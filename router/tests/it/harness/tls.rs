@@ -10,9 +10,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, SignatureScheme, SupportedProtocolVersion,
-};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -68,16 +66,10 @@ impl TlsClient {
         self.handshake(stream, name).await.unwrap()
     }
 
-    pub(crate) async fn handshake(
-        &self,
-        stream: TcpStream,
-        name: &str,
-    ) -> std::io::Result<TlsWire> {
+    pub(crate) async fn handshake(&self, stream: TcpStream, name: &str) -> std::io::Result<TlsWire> {
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let connecting = TlsConnector::from(Arc::clone(&self.0)).connect(name, stream);
-        with_timeout("the handshake", connecting)
-            .await
-            .map(Wire::new)
+        with_timeout("the handshake", connecting).await.map(Wire::new)
     }
 }
 

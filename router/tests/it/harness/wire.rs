@@ -40,10 +40,7 @@ impl Wire {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     pub(crate) fn new(stream: S) -> Self {
-        Self {
-            stream,
-            buffer: Vec::new(),
-        }
+        Self { stream, buffer: Vec::new() }
     }
 
     pub(crate) async fn send(&mut self, bytes: impl AsRef<[u8]>) {
@@ -81,11 +78,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     pub(crate) async fn read_answer(&mut self) -> Option<WireResponse> {
         let head = self.read_head().await?;
         let status = head.split(' ').nth(1)?.parse().ok()?;
-        let mut answer = WireResponse {
-            status,
-            head,
-            body: Vec::new(),
-        };
+        let mut answer = WireResponse { status, head, body: Vec::new() };
         if let Some(length) = answer.header("content-length") {
             let length = length.parse().unwrap();
             answer.body = self.read_bytes(length).await;
@@ -94,21 +87,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
     }
 
     async fn fill(&mut self) -> bool {
-        assert!(
-            self.buffer.len() < ANSWER_MAX_BYTES,
-            "the answer is too long"
-        );
-        let read = with_timeout(
-            "bytes from the peer",
-            self.stream.read_buf(&mut self.buffer),
-        )
-        .await;
+        assert!(self.buffer.len() < ANSWER_MAX_BYTES, "the answer is too long");
+        let read = with_timeout("bytes from the peer", self.stream.read_buf(&mut self.buffer)).await;
         matches!(read, Ok(1..))
     }
 }
 
 pub(crate) fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes
-        .windows(wanted.len())
-        .position(|window| window == wanted)
+    bytes.windows(wanted.len()).position(|window| window == wanted)
 }

@@ -56,23 +56,17 @@ async fn check(kind: &ServerKind) {
     let (listener, transcripts) = recording_proxy(server.address).await;
     let world = World::start_with(|config| config.workers = 1).await;
     let route = route(&[(1, listener.address)]);
-    world
-        .publish(&[("one.test", route.clone()), ("two.test", route)])
-        .await;
+    world.publish(&[("one.test", route.clone()), ("two.test", route)]).await;
 
     for (name, bytes, verdict) in CORPUS {
         let expected = send_case(&world, name, bytes, *verdict).await;
         // By now the server has answered everything before it on a connection that is used again.
         let mut wire = Wire::connect(world.address()).await;
-        wire.send("GET /last HTTP/1.1\r\nhost: one.test\r\n\r\n")
-            .await;
+        wire.send("GET /last HTTP/1.1\r\nhost: one.test\r\n\r\n").await;
         assert_eq!(wire.read_answer().await.expect(name).status, 200, "{name}");
 
-        let transcripts: Vec<Transcript> =
-            transcripts.lock().unwrap().iter_mut().map(take).collect();
-        let received = transcripts
-            .iter()
-            .filter(|transcript| !transcript.received.is_empty());
+        let transcripts: Vec<Transcript> = transcripts.lock().unwrap().iter_mut().map(take).collect();
+        let received = transcripts.iter().filter(|transcript| !transcript.received.is_empty());
         let seen: usize = received.map(|transcript| transcript.compare(name)).sum();
         assert_eq!(seen, expected + 1, "{name}: requests that the server saw");
     }
@@ -95,8 +89,7 @@ async fn send_case(world: &World, name: &str, bytes: &[u8], verdict: Verdict) ->
         }
     };
     if answer.header("connection") != Some("close") {
-        wire.send("GET /next HTTP/1.1\r\nhost: one.test\r\nconnection: close\r\n\r\n")
-            .await;
+        wire.send("GET /next HTTP/1.1\r\nhost: one.test\r\nconnection: close\r\n\r\n").await;
         assert_eq!(wire.read_answer().await.expect(name).status, 200, "{name}");
         seen += 1;
     }
@@ -117,10 +110,7 @@ impl Transcript {
             let expected = format!("\nseen {line} {} 127.0.0.1\n", body.len());
             // Some servers refuse some paths, such as those with `..` beyond the root.
             let is_refused = answer.starts_with("400 ") || answer.starts_with("404 ");
-            assert!(
-                is_refused || answer.ends_with(&expected),
-                "{name}: {expected}{answer}"
-            );
+            assert!(is_refused || answer.ends_with(&expected), "{name}: {expected}{answer}");
         }
         sent.len()
     }
@@ -154,11 +144,7 @@ async fn recording_proxy(server: SocketAddr) -> (Script, Transcripts) {
     (listener, transcripts)
 }
 
-async fn relay(
-    mut from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
-    record: impl Fn(&[u8]),
-) {
+async fn relay(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, record: impl Fn(&[u8])) {
     let mut buffer = [0; 4096];
     while let Ok(read @ 1..) = from.read(&mut buffer).await {
         record(&buffer[..read]);

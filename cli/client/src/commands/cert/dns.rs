@@ -53,26 +53,18 @@ pub(super) async fn run(connection: &Connection, arguments: &DnsArguments) -> Co
     let (client, output) = (&connection.client, connection.output);
     let Some(zone) = arguments.zone.clone() else {
         let zones = connection.get(&LIST, (), LIST.action).await?;
-        let rows = zones
-            .iter()
-            .map(|one| vec![one.zone.clone(), one.provider.clone()]);
+        let rows = zones.iter().map(|one| vec![one.zone.clone(), one.provider.clone()]);
         return output.result(&zones, |_| table(&["ZONE", "PROVIDER"], rows));
     };
-    let (action, key) = (
-        format!("set the DNS provider of `{zone}`"),
-        idempotency_key()?,
-    );
+    let (action, key) = (format!("set the DNS provider of `{zone}`"), idempotency_key()?);
     let done = match provider(arguments, &action)? {
         Some(provider) => {
             let request = DnsZoneRequest {
-                secret: Secrets::new(&action)
-                    .ask(&format!("Token or key for {}", provider.name()))?,
+                secret: Secrets::new(&action).ask(&format!("Token or key for {}", provider.name()))?,
                 provider,
                 endpoint: arguments.endpoint.clone(),
             };
-            let set = client
-                .change(&SET, zone.clone(), &request, Some(&key))
-                .await;
+            let set = client.change(&SET, zone.clone(), &request, Some(&key)).await;
             set.map(|()| format!("Created and removed a test record. Wildcards in `{zone}` can get certificates now."))
         }
         None => {
@@ -93,9 +85,7 @@ fn provider(arguments: &DnsArguments, action: &str) -> CommandResult<Option<DnsP
         None | Some(ProviderName::None) => return Ok(None),
         Some(ProviderName::Cloudflare) => DnsProvider::Cloudflare {},
         Some(ProviderName::Hetzner) => DnsProvider::Hetzner {},
-        Some(ProviderName::Route53) => DnsProvider::Route53 {
-            key_id: required(&arguments.key_id, "--key-id")?,
-        },
+        Some(ProviderName::Route53) => DnsProvider::Route53 { key_id: required(&arguments.key_id, "--key-id")? },
         Some(ProviderName::Rfc2136) => DnsProvider::Rfc2136 {
             server: required(&arguments.server, "--server")?,
             key_id: required(&arguments.key_id, "--key-id")?,

@@ -12,8 +12,8 @@ use clap::builder::BoolishValueParser;
 use clap::{ArgGroup, Args, ValueHint};
 use common::api::buckets::Bucket;
 use common::api::cluster_backups::{
-    ACCEPT_RISK, BucketAddress, CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD,
-    END_SCHEDULE, LIST, RiskRequest,
+    ACCEPT_RISK, BucketAddress, CREATE, ClusterBackupRequest, ClusterBackupsView, DOWNLOAD, END_SCHEDULE, LIST,
+    RiskRequest,
 };
 use common::secret::Secret;
 use common::size::ByteSize;
@@ -76,9 +76,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 impl BackupArguments {
     /// True if the backup goes to a file on this machine.
     pub(crate) fn writes_a_file(&self) -> bool {
-        self.file
-            .as_ref()
-            .is_some_and(|file| file != Path::new(STANDARD_STREAM))
+        self.file.as_ref().is_some_and(|file| file != Path::new(STANDARD_STREAM))
     }
 }
 
@@ -102,28 +100,14 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
         Some(_) => {
             services::prepare(connection, arguments).await?;
             let content = client.stream(&DOWNLOAD, (), None).await;
-            return write_out(
-                connection,
-                content.map_err(connection.failed(ACTION))?,
-                ACTION,
-            )
-            .await;
+            return write_out(connection, content.map_err(connection.failed(ACTION))?, ACTION).await;
         }
         None if arguments.list => {}
         None if let Some(is_accepted) = arguments.accept_risk => {
-            connection
-                .change(
-                    &ACCEPT_RISK,
-                    (),
-                    &RiskRequest { is_accepted },
-                    ACCEPT_RISK.action,
-                )
-                .await?;
+            connection.change(&ACCEPT_RISK, (), &RiskRequest { is_accepted }, ACCEPT_RISK.action).await?;
         }
         None if arguments.every == Some(OFF) => {
-            connection
-                .change(&END_SCHEDULE, (), &(), END_SCHEDULE.action)
-                .await?;
+            connection.change(&END_SCHEDULE, (), &(), END_SCHEDULE.action).await?;
         }
         None => back_up_to_bucket(connection, arguments).await?,
     }
@@ -131,49 +115,32 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
 }
 
 /// Replaces a file only with a backup that is complete and checked.
-async fn download(
-    connection: &Connection,
-    arguments: &BackupArguments,
-    path: &Path,
-) -> CommandResult {
+async fn download(connection: &Connection, arguments: &BackupArguments, path: &Path) -> CommandResult {
     let action = format!("back up the cluster to {}", path.display());
     let instead = "`pm cluster backup - > FILE` writes the backup without checking it; keep that file private";
     let server = crate::program::server("check a downloaded backup", instead)?;
     let failed = |error: io::Error| CommandError::file(&action, &error);
     let directory = directory_of(path);
     if path.exists() && !path.is_file() {
-        return Err(CommandError::new(
-            code::FILE,
-            action,
-            "it is not a regular file",
-        ));
+        return Err(CommandError::new(code::FILE, action, "it is not a regular file"));
     }
     // The name is always the same, so that a later run removes the keys that an interrupted one has left there.
-    let name = format!(
-        ".{}.partial",
-        path.file_name().unwrap_or_default().display()
-    );
+    let name = format!(".{}.partial", path.file_name().unwrap_or_default().display());
     host::remove_if_present(&directory.join(&name)).map_err(failed)?;
-    let partial = tempfile::Builder::new()
-        .prefix(&name)
-        .rand_bytes(0)
-        .tempfile_in(directory);
+    let partial = tempfile::Builder::new().prefix(&name).rand_bytes(0).tempfile_in(directory);
     let mut partial = partial.map_err(failed)?;
     let omissions = services::prepare(connection, arguments).await?;
     let chunks = connection.client.stream(&DOWNLOAD, (), None).await;
     let mut chunks = pin!(chunks.map_err(connection.failed(&action))?);
     while let Some(chunk) = chunks.next().await {
-        partial
-            .write_all(&chunk.map_err(connection.failed(&action))?)
-            .map_err(failed)?;
+        partial.write_all(&chunk.map_err(connection.failed(&action))?).map_err(failed)?;
     }
     let missing = (server.verify_backup)(partial.path(), &action)?;
     let size = partial.as_file().metadata().map_err(failed)?.len();
     partial.as_file().sync_all().map_err(failed)?;
     partial.persist(path).map_err(|error| failed(error.error))?;
     host::sync_directory(directory).map_err(failed)?;
-    let result =
-        json!({ "file": path, "size": size, "lacks": omissions, "missing_packages": missing });
+    let result = json!({ "file": path, "size": size, "lacks": omissions, "missing_packages": missing });
     connection.print(&result, |_| {
         format!(
             "Wrote and checked {} ({}). Keep it private: it has the key to all secrets.\n{}",
@@ -186,9 +153,7 @@ async fn download(
 
 /// The directory that contains a file.
 pub fn directory_of(path: &Path) -> &Path {
-    path.parent()
-        .filter(|parent| *parent != Path::new(""))
-        .unwrap_or_else(|| Path::new("."))
+    path.parent().filter(|parent| *parent != Path::new("")).unwrap_or_else(|| Path::new("."))
 }
 
 /// A notice about the packages that a backup lacks.
@@ -215,21 +180,10 @@ async fn back_up_to_bucket(connection: &Connection, arguments: &BackupArguments)
     follow(connection).await?;
     // The run that has set the passphrase and the schedule may have been interrupted.
     if (should_prompt || arguments.every.is_some())
-        && let Some(BucketAddress {
-            url,
-            endpoint,
-            region,
-            access_key,
-        }) = view(connection).await?.bucket
+        && let Some(BucketAddress { url, endpoint, region, access_key }) = view(connection).await?.bucket
     {
         let lines = RestoreLines {
-            bucket: Bucket {
-                url,
-                endpoint,
-                region,
-                access_key,
-                secret: Secret::new(String::new()),
-            },
+            bucket: Bucket { url, endpoint, region, access_key, secret: Secret::new(String::new()) },
             cluster: connection.cluster(ACTION).await?.id,
             passphrase: None,
         };
@@ -250,9 +204,7 @@ pub(crate) async fn follow(connection: &Connection) -> CommandResult {
         let view = view(connection).await?;
         if !view.is_ordered {
             connection.progress.clear();
-            return view
-                .failure
-                .map_or(Ok(()), |reason| Err(CommandError::failed(ACTION, reason)));
+            return view.failure.map_or(Ok(()), |reason| Err(CommandError::failed(ACTION, reason)));
         }
     }
 }
@@ -262,26 +214,12 @@ pub(crate) async fn view(connection: &Connection) -> CommandResult<ClusterBackup
 }
 
 fn describe(view: &ClusterBackupsView) -> String {
-    let rows = view
-        .backups
-        .iter()
-        .map(|one| vec![ago(one.at), ByteSize(one.size).to_string(), one.url.clone()]);
+    let rows = view.backups.iter().map(|one| vec![ago(one.at), ByteSize(one.size).to_string(), one.url.clone()]);
     let schedule = view.every.map_or_else(
         || "No backups are scheduled.".to_owned(),
         |every| format!("A backup is made every {}.", every.rounded()),
     );
-    let failure = view
-        .failure
-        .as_ref()
-        .map(|reason| format!(" The last one failed: {reason}"));
-    let risk = if view.is_risk_accepted {
-        " The risk of losing a machine is accepted."
-    } else {
-        ""
-    };
-    format!(
-        "{}{schedule}{}{risk}",
-        table(&["MADE", "SIZE", "OBJECT"], rows),
-        failure.unwrap_or_default()
-    )
+    let failure = view.failure.as_ref().map(|reason| format!(" The last one failed: {reason}"));
+    let risk = if view.is_risk_accepted { " The risk of losing a machine is accepted." } else { "" };
+    format!("{}{schedule}{}{risk}", table(&["MADE", "SIZE", "OBJECT"], rows), failure.unwrap_or_default())
 }

@@ -49,10 +49,8 @@ pub(super) async fn run(connection: &Connection, arguments: &BucketArguments) ->
         Some(_) => backup::follow(connection).await,
         None => Ok(()),
     };
-    let output = BucketOutput {
-        store: store::show(connection).await?,
-        restore_lines: lines.map(|lines| lines.reveal()),
-    };
+    let output =
+        BucketOutput { store: store::show(connection).await?, restore_lines: lines.map(|lines| lines.reveal()) };
     connection.print(&output, |output| {
         let lines = output.restore_lines.as_ref().map(|lines| {
             format!("\nKeep these lines in a private file outside the cluster. `pm up --restore FILE` needs\nnothing else, and `pm cluster backup --check FILE` rehearses that.\n\n{lines}")
@@ -71,13 +69,8 @@ async fn order_backups(
     let view = backup::view(connection).await?;
     // `pm dev` cannot be restored, and older clusters do not back up their services for it.
     let status = connection.cluster_status(ACTION).await?;
-    let is_able =
-        !view.copies.is_empty() && status.protocol.supports(Feature::CompleteClusterBackups);
-    let passphrase = if is_able {
-        ask_passphrase(connection, arguments)?
-    } else {
-        None
-    };
+    let is_able = !view.copies.is_empty() && status.protocol.supports(Feature::CompleteClusterBackups);
+    let passphrase = if is_able { ask_passphrase(connection, arguments)? } else { None };
     let Some(passphrase) = passphrase else {
         if view.every.is_none() {
             connection.inform("notice: a restore also needs a backup of the cluster itself: `pm cluster backup --every 1d` makes them");
@@ -92,24 +85,16 @@ async fn order_backups(
         with_services: true,
     };
     connection.change(&CREATE, (), &request, ACTION).await?;
-    Ok(Some(RestoreLines {
-        bucket,
-        cluster: status.id,
-        passphrase: Some(passphrase),
-    }))
+    Ok(Some(RestoreLines { bucket, cluster: status.id, passphrase: Some(passphrase) }))
 }
 
-fn ask_passphrase(
-    connection: &Connection,
-    arguments: &BucketArguments,
-) -> CommandResult<Option<Secret>> {
+fn ask_passphrase(connection: &Connection, arguments: &BucketArguments) -> CommandResult<Option<Secret>> {
     let mut secrets = Secrets::new(ACTION);
     if io::stdin().is_terminal() {
-        connection.inform("Choose a passphrase for the backups of the cluster itself, or press Enter to leave them as they are.");
+        connection.inform(
+            "Choose a passphrase for the backups of the cluster itself, or press Enter to leave them as they are.",
+        );
         return secrets.ask_new_if_any("Passphrase");
     }
-    arguments
-        .passphrase_stdin
-        .then(|| secrets.ask("Passphrase"))
-        .transpose()
+    arguments.passphrase_stdin.then(|| secrets.ask("Passphrase")).transpose()
 }

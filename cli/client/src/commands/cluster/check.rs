@@ -26,12 +26,7 @@ use crate::error::{CommandError, CommandResult};
 #[derive(Debug, Args)]
 pub(crate) struct CheckArguments {
     /// The server that trial instances look up and connect to. They send nothing.
-    #[arg(
-        long,
-        env = "PM_CHECK_TARGET",
-        value_name = "HOST:PORT",
-        default_value = "example.com:443"
-    )]
+    #[arg(long, env = "PM_CHECK_TARGET", value_name = "HOST:PORT", default_value = "example.com:443")]
     check_target: common::node_settings::Endpoint,
 }
 
@@ -48,69 +43,38 @@ pub(crate) struct Finding {
 
 impl Finding {
     fn new(node: &Node, check: &'static str, problem: Option<String>) -> Self {
-        Self {
-            node: Some(node.id),
-            check,
-            problem,
-        }
+        Self { node: Some(node.id), check, problem }
     }
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &CheckArguments) -> CommandResult {
     let findings = findings(connection, arguments).await?;
     connection.print(&findings, |findings| human(findings))?;
-    findings
-        .iter()
-        .all(|one| one.problem.is_none())
-        .then_some(())
-        .ok_or_else(CommandError::problems_found)
+    findings.iter().all(|one| one.problem.is_none()).then_some(()).ok_or_else(CommandError::problems_found)
 }
 
 /// Runs all checks.
-pub(crate) async fn findings(
-    connection: &Connection,
-    arguments: &CheckArguments,
-) -> CommandResult<Vec<Finding>> {
+pub(crate) async fn findings(connection: &Connection, arguments: &CheckArguments) -> CommandResult<Vec<Finding>> {
     let mut nodes = connection.nodes(ACTION).await?;
     nodes.retain(|node| node.state == NodeState::Active);
-    let hearts = nodes.iter().filter(|node| {
-        node.description.roles.contains(&Role::Heart) && !node.description.builds.is_reserved
-    });
+    let hearts = nodes
+        .iter()
+        .filter(|node| node.description.roles.contains(&Role::Heart) && !node.description.builds.is_reserved);
     connection.progress.spin("running a trial instance …");
     // Older clusters have no isolation.
-    let isolation = connection
-        .get(&isolation::VIEW, (), ACTION)
-        .await
-        .ok()
-        .filter(|view| view.is_on);
-    let closed = isolation
-        .as_ref()
-        .map(|view| closed_addresses(&nodes, &view.opened));
-    let trial = Trial::deploy(
-        connection,
-        hearts.clone().count(),
-        &arguments.check_target,
-        closed.as_deref(),
-    )
-    .await;
+    let isolation = connection.get(&isolation::VIEW, (), ACTION).await.ok().filter(|view| view.is_on);
+    let closed = isolation.as_ref().map(|view| closed_addresses(&nodes, &view.opened));
+    let trial = Trial::deploy(connection, hearts.clone().count(), &arguments.check_target, closed.as_deref()).await;
     let mut findings = Vec::new();
     for node in hearts {
         findings.extend(sandbox(connection, node).await);
     }
     match &trial {
         Ok(trial) => findings.extend(examine(connection, trial, &nodes, arguments).await),
-        Err(error) => findings.push(Finding {
-            node: None,
-            check: "starts",
-            problem: Some(error.human()),
-        }),
+        Err(error) => findings.push(Finding { node: None, check: "starts", problem: Some(error.human()) }),
     }
     if let Err(error) = trial::delete(connection).await {
-        findings.push(Finding {
-            node: None,
-            check: "is deleted",
-            problem: Some(error.human()),
-        });
+        findings.push(Finding { node: None, check: "is deleted", problem: Some(error.human()) });
     }
     connection.progress.clear();
     Ok(findings)
@@ -120,20 +84,10 @@ pub(crate) async fn findings(
 fn closed_addresses(nodes: &[Node], opened: &[SocketAddr]) -> Vec<SocketAddr> {
     const NODES_MAX: usize = 8;
     let apis = nodes.iter().filter_map(|node| {
-        let port = node
-            .description
-            .api
-            .trim_end_matches('/')
-            .rsplit(':')
-            .next()?;
-        Some(SocketAddr::new(
-            node.description.address,
-            port.parse().ok()?,
-        ))
+        let port = node.description.api.trim_end_matches('/').rsplit(':').next()?;
+        Some(SocketAddr::new(node.description.address, port.parse().ok()?))
     });
-    apis.filter(|api| !opened.contains(api))
-        .take(NODES_MAX)
-        .collect()
+    apis.filter(|api| !opened.contains(api)).take(NODES_MAX).collect()
 }
 
 /// The features of sandboxes that a node lacks by its own account.
@@ -142,48 +96,24 @@ async fn sandbox(connection: &Connection, node: &Node) -> Option<Finding> {
     let problem = if isolation.files == Files::Shared || !isolation.has_users {
         format!(
             "{}. Run its agent as root on Linux 5.12 or later, without `isolation: none`",
-            isolation
-                .lacks
-                .last()
-                .map_or("it has no sandboxes", String::as_str)
+            isolation.lacks.last().map_or("it has no sandboxes", String::as_str)
         )
-    } else if node
-        .description
-        .runtimes
-        .values()
-        .flatten()
-        .all(|version| version != Capability::Network.version())
-    {
-        format!(
-            "images and standbys need own networks, for which it needs {}",
-            Capability::Network.needs()
-        )
+    } else if node.description.runtimes.values().flatten().all(|version| version != Capability::Network.version()) {
+        format!("images and standbys need own networks, for which it needs {}", Capability::Network.needs())
     } else {
         return None;
     };
     Some(Finding::new(node, "is isolated", Some(problem)))
 }
 
-async fn examine(
-    connection: &Connection,
-    trial: &Trial,
-    nodes: &[Node],
-    arguments: &CheckArguments,
-) -> Vec<Finding> {
+async fn examine(connection: &Connection, trial: &Trial, nodes: &[Node], arguments: &CheckArguments) -> Vec<Finding> {
     // Older clusters have no firewall.
     let firewall = connection.get(&VIEW, (), VIEW.action).await.ok();
     let checks = nodes.iter().map(async |node| {
         let mut findings = Vec::new();
-        let instance = trial
-            .instances
-            .iter()
-            .find(|instance| instance.node == node.id);
+        let instance = trial.instances.iter().find(|instance| instance.node == node.id);
         if let Some(instance) = instance {
-            match connection
-                .client
-                .instance_log(instance.id, LogPosition::After(0), false)
-                .await
-            {
+            match connection.client.instance_log(instance.id, LogPosition::After(0), false).await {
                 Ok(log) => {
                     let log = String::from_utf8_lossy(&log.bytes);
                     findings.extend(inside(node, &log, &arguments.check_target));
@@ -191,11 +121,7 @@ async fn examine(
                         findings.extend(confinement(node, &log));
                     }
                 }
-                Err(error) => findings.push(Finding::new(
-                    node,
-                    "has a log",
-                    Some(host::error_chain(&error)),
-                )),
+                Err(error) => findings.push(Finding::new(node, "has a log", Some(host::error_chain(&error)))),
             }
         } else if node.description.roles.contains(&Role::Heart) {
             connection.inform(&format!("notice: node {} got no trial instance", node.id));
@@ -220,11 +146,7 @@ async fn examine(
 fn inside(node: &Node, log: &str, target: &common::node_settings::Endpoint) -> Vec<Finding> {
     let id = node.id;
     let expect = |line: &str, check, fix: String| {
-        Finding::new(
-            node,
-            check,
-            (!log.lines().any(|one| one == line)).then_some(fix),
-        )
+        Finding::new(node, check, (!log.lines().any(|one| one == line)).then_some(fix))
     };
     let mut findings = vec![
         expect(
@@ -259,26 +181,12 @@ fn inside(node: &Node, log: &str, target: &common::node_settings::Endpoint) -> V
 /// Interprets the lines about the isolation of applications.
 fn confinement(node: &Node, log: &str) -> [Finding; 2] {
     [
-        (
-            "confined",
-            "cannot reach the programs of the nodes",
-            "it connected to the API of a node",
-        ),
-        (
-            "filtered",
-            "has its system calls filtered",
-            "it has no filter, or created a user namespace",
-        ),
+        ("confined", "cannot reach the programs of the nodes", "it connected to the API of a node"),
+        ("filtered", "has its system calls filtered", "it has no filter, or created a user namespace"),
     ]
     .map(|(line, check, failure)| {
         let problem = format!("{failure}: `pm cluster isolate show` says what is not isolated");
-        Finding::new(
-            node,
-            check,
-            log.lines()
-                .all(|printed| printed != line)
-                .then_some(problem),
-        )
+        Finding::new(node, check, log.lines().all(|printed| printed != line).then_some(problem))
     })
 }
 
@@ -286,32 +194,13 @@ fn confinement(node: &Node, log: &str) -> [Finding; 2] {
 pub(crate) fn human(findings: &[Finding]) -> String {
     let mut text = "A trial instance …\n".to_owned();
     let mut seen = std::collections::BTreeSet::new();
-    for check in findings
-        .iter()
-        .map(|one| one.check)
-        .filter(|check| seen.insert(*check))
-    {
-        let problems = findings
-            .iter()
-            .filter(|one| one.check == check)
-            .filter_map(|one| {
-                let node = one
-                    .node
-                    .map(|node| format!("node {node}: "))
-                    .unwrap_or_default();
-                Some(format!(
-                    "          {node}{}\n",
-                    one.problem
-                        .as_ref()?
-                        .trim_end()
-                        .replace('\n', "\n          ")
-                ))
-            });
+    for check in findings.iter().map(|one| one.check).filter(|check| seen.insert(*check)) {
+        let problems = findings.iter().filter(|one| one.check == check).filter_map(|one| {
+            let node = one.node.map(|node| format!("node {node}: ")).unwrap_or_default();
+            Some(format!("          {node}{}\n", one.problem.as_ref()?.trim_end().replace('\n', "\n          ")))
+        });
         let problems: String = problems.collect();
-        text += &format!(
-            "  {:<8}{check}\n{problems}",
-            if problems.is_empty() { "ok" } else { "FAILED" }
-        );
+        text += &format!("  {:<8}{check}\n{problems}", if problems.is_empty() { "ok" } else { "FAILED" });
     }
     text
 }

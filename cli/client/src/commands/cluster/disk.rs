@@ -34,11 +34,7 @@ fn format_node(disk: &NodeDisk) -> String {
     }
     let totals = disk.applications.iter().map(ApplicationDisk::total);
     let applications = totals.fold(0, u64::saturating_add);
-    let others = disk
-        .fill
-        .used
-        .saturating_sub(applications)
-        .saturating_sub(disk.platform);
+    let others = disk.fill.used.saturating_sub(applications).saturating_sub(disk.platform);
     let mut text = format!(
         "{name}: {} % full, {} free; applications take {}, the platform {}, other programs {}\n",
         disk.fill.percent(),
@@ -68,15 +64,6 @@ fn format_node(disk: &NodeDisk) -> String {
 
 fn row(one: &ApplicationDisk) -> Vec<String> {
     let sizes = std::iter::once(one.total()).chain(one.sizes());
-    let sizes = sizes.map(|size| {
-        if size == 0 {
-            "-".to_owned()
-        } else {
-            ByteSize(size).to_string()
-        }
-    });
-    [one.workspace.to_string(), one.name.to_string()]
-        .into_iter()
-        .chain(sizes)
-        .collect()
+    let sizes = sizes.map(|size| if size == 0 { "-".to_owned() } else { ByteSize(size).to_string() });
+    [one.workspace.to_string(), one.name.to_string()].into_iter().chain(sizes).collect()
 }

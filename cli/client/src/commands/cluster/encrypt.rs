@@ -21,13 +21,8 @@ pub(crate) struct EncryptArguments {
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &EncryptArguments) -> CommandResult {
-    let change = NetworkChange {
-        is_encrypted: Some(!arguments.off),
-        ..NetworkChange::default()
-    };
-    connection
-        .change(&CHANGE, (), &change, "change the encryption")
-        .await?;
+    let change = NetworkChange { is_encrypted: Some(!arguments.off), ..NetworkChange::default() };
+    connection.change(&CHANGE, (), &change, "change the encryption").await?;
     let (started, mut ticker) = (Instant::now(), host::ticker(POLL_INTERVAL));
     let view = loop {
         ticker.tick().await;
@@ -46,19 +41,9 @@ pub(super) async fn run(connection: &Connection, arguments: &EncryptArguments) -
         }
     };
     connection.print(&view, |view| {
-        let state = if view.is_encrypted {
-            "encrypted"
-        } else {
-            "not encrypted"
-        };
-        let mut lines = vec![format!(
-            "The traffic of applications between the machines is {state}."
-        )];
-        lines.extend(
-            view.problems
-                .iter()
-                .map(|problem| format!("problem: {problem}")),
-        );
+        let state = if view.is_encrypted { "encrypted" } else { "not encrypted" };
+        let mut lines = vec![format!("The traffic of applications between the machines is {state}.")];
+        lines.extend(view.problems.iter().map(|problem| format!("problem: {problem}")));
         lines.join("\n")
     })
 }

@@ -35,48 +35,25 @@ pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) 
     }
     if let Some(previous) = &arguments.forget {
         let action = format!("forget the hostname `{previous}`");
-        connection
-            .change(&FORGET_HOSTNAME, previous.clone(), &(), &action)
-            .await?;
+        connection.change(&FORGET_HOSTNAME, previous.clone(), &(), &action).await?;
     }
     if arguments.manage_dns.is_some() {
-        let change = NetworkChange {
-            manages_records: arguments.manage_dns,
-            ..NetworkChange::default()
-        };
-        connection
-            .change(
-                &network::CHANGE,
-                (),
-                &change,
-                "change the management of address records",
-            )
-            .await?;
+        let change = NetworkChange { manages_records: arguments.manage_dns, ..NetworkChange::default() };
+        connection.change(&network::CHANGE, (), &change, "change the management of address records").await?;
     }
     // Older clusters lack this, and not every user may read it.
-    if let Ok(NetworkView {
-        managed_name: Some(name),
-        ..
-    }) = connection
-        .get(&network::VIEW, (), network::VIEW.action)
-        .await
+    if let Ok(NetworkView { managed_name: Some(name), .. }) =
+        connection.get(&network::VIEW, (), network::VIEW.action).await
     {
-        connection.inform(&format!(
-            "The address records of {name} follow the live routers."
-        ));
+        connection.inform(&format!("The address records of {name} follow the live routers."));
     }
     let view = connection.client.cluster().await;
-    let ClusterView {
-        hostname,
-        former_hostnames,
-        ..
-    } = view.map_err(connection.failed("read the cluster's hostname"))?;
+    let ClusterView { hostname, former_hostnames, .. } =
+        view.map_err(connection.failed("read the cluster's hostname"))?;
     let result = json!({ "hostname": hostname, "former_hostnames": former_hostnames });
     connection.print(&result, |_| {
         let previous = former_hostnames.iter().map(|previous| {
-            format!(
-                "Names under {previous} still work, until `pm cluster hostname --forget {previous}`.\n"
-            )
+            format!("Names under {previous} still work, until `pm cluster hostname --forget {previous}`.\n")
         });
         format!("{hostname}\n{}", previous.collect::<String>())
     })
@@ -85,7 +62,5 @@ pub(super) async fn run(connection: &Connection, arguments: &HostnameArguments) 
 /// Changes the cluster's hostname.
 pub(crate) async fn set(connection: &Connection, hostname: &HostPattern) -> CommandResult {
     let action = format!("change the cluster's hostname to `{hostname}`");
-    connection
-        .change(&SET_HOSTNAME, hostname.clone(), &(), &action)
-        .await
+    connection.change(&SET_HOSTNAME, hostname.clone(), &(), &action).await
 }

@@ -67,12 +67,8 @@ enum IsolateVerb {
 }
 
 fn address(text: &str) -> Result<SocketAddr, &'static str> {
-    let text = text
-        .trim()
-        .to_ascii_lowercase()
-        .replace("localhost:", "127.0.0.1:");
-    text.parse()
-        .map_err(|_| "write an IP address with its port, such as 127.0.0.1:25 or [2001:db8::7]:25")
+    let text = text.trim().to_ascii_lowercase().replace("localhost:", "127.0.0.1:");
+    text.parse().map_err(|_| "write an IP address with its port, such as 127.0.0.1:25 or [2001:db8::7]:25")
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &IsolateArguments) -> CommandResult {
@@ -85,20 +81,11 @@ pub(super) async fn run(connection: &Connection, arguments: &IsolateArguments) -
         Some(IsolateVerb::Show) => return connection.print(&view(connection).await?, describe),
         Some(IsolateVerb::Open { address }) => IsolationChange::Open { address: *address },
         Some(IsolateVerb::Close { address }) => IsolationChange::Close { address: *address },
-        Some(IsolateVerb::Exempt {
-            application,
-            network,
-            system_calls,
-        }) => {
-            let from = Confinement {
-                network: *network || !system_calls,
-                system_calls: *system_calls || !network,
-            };
+        Some(IsolateVerb::Exempt { application, network, system_calls }) => {
+            let from = Confinement { network: *network || !system_calls, system_calls: *system_calls || !network };
             exempt(application, from).await?
         }
-        Some(IsolateVerb::Include { application }) => {
-            exempt(application, Confinement::NONE).await?
-        }
+        Some(IsolateVerb::Include { application }) => exempt(application, Confinement::NONE).await?,
     };
     connection.print(&apply(connection, change).await?, describe)
 }
@@ -121,35 +108,22 @@ async fn switch(connection: &Connection, arguments: &IsolateArguments) -> Comman
     if arguments.yes || restarts.is_empty() {
         connection.inform(&plan);
     } else if is_on {
-        let warning = format!(
-            "{plan} Afterwards, applications reach programs on the nodes only at addresses that you open."
-        );
+        let warning =
+            format!("{plan} Afterwards, applications reach programs on the nodes only at addresses that you open.");
         confirm::ask(&warning, "yes", CHANGE.action, "pm cluster isolate --yes")?;
     } else {
-        let warning = format!(
-            "{plan} Afterwards, applications can reach each other past the passwords at the routers."
-        );
-        confirm::ask(
-            &warning,
-            "yes",
-            CHANGE.action,
-            "pm cluster isolate --off --yes",
-        )?;
+        let warning =
+            format!("{plan} Afterwards, applications can reach each other past the passwords at the routers.");
+        confirm::ask(&warning, "yes", CHANGE.action, "pm cluster isolate --off --yes")?;
     }
     let view = apply(connection, IsolationChange::Switch { is_on }).await?;
     connection.print(&view, describe)?;
-    if outdated(&view, is_on).is_empty() {
-        Ok(())
-    } else {
-        Err(CommandError::problems_found())
-    }
+    if outdated(&view, is_on).is_empty() { Ok(()) } else { Err(CommandError::problems_found()) }
 }
 
 /// Makes a change, and waits until the cluster has restarted what it concerns.
 async fn apply(connection: &Connection, change: IsolationChange) -> CommandResult<IsolationView> {
-    connection
-        .change(&CHANGE, (), &change, CHANGE.action)
-        .await?;
+    connection.change(&CHANGE, (), &change, CHANGE.action).await?;
     let mut ticker = host::ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
@@ -159,9 +133,7 @@ async fn apply(connection: &Connection, change: IsolationChange) -> CommandResul
             return Ok(view);
         }
         let left = outdated(&view, view.is_on).len();
-        connection.progress.spin(&format!(
-            "restarting applications, {left} left; this continues if you stop pm …"
-        ));
+        connection.progress.spin(&format!("restarting applications, {left} left; this continues if you stop pm …"));
     }
 }
 
@@ -169,13 +141,7 @@ async fn apply(connection: &Connection, change: IsolationChange) -> CommandResul
 fn outdated(view: &IsolationView, is_on: bool) -> Vec<String> {
     let applications = view.applications.iter();
     applications
-        .filter(|application| {
-            if is_on {
-                application.restarts_if_on
-            } else {
-                application.restarts_if_off
-            }
-        })
+        .filter(|application| if is_on { application.restarts_if_on } else { application.restarts_if_off })
         .map(full_name)
         .collect()
 }
@@ -185,11 +151,7 @@ fn full_name(application: &ApplicationIsolation) -> String {
 }
 
 fn describe(view: &IsolationView) -> String {
-    let state = if view.is_on {
-        "isolated"
-    } else {
-        "not isolated"
-    };
+    let state = if view.is_on { "isolated" } else { "not isolated" };
     let mut lines = vec![format!("Applications are {state} from each other.")];
     if !view.opened.is_empty() {
         lines.push(format!("Open to all: {}", list(&view.opened)));
@@ -204,15 +166,8 @@ fn describe(view: &IsolationView) -> String {
         lines.push(format!("Exempt: {} ({parts})", full_name(application)));
     }
     if view.is_restarting {
-        lines.push(format!(
-            "Still to restart: {}",
-            list(&outdated(view, view.is_on))
-        ));
+        lines.push(format!("Still to restart: {}", list(&outdated(view, view.is_on))));
     }
-    lines.extend(
-        view.problems
-            .iter()
-            .map(|problem| format!("problem: {problem}")),
-    );
+    lines.extend(view.problems.iter().map(|problem| format!("problem: {problem}")));
     lines.join("\n")
 }

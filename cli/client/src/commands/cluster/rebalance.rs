@@ -29,23 +29,19 @@ pub(super) async fn run(connection: &Connection, arguments: &RebalanceArguments)
     if !arguments.dry_run && (arguments.detach || !moves.is_empty()) {
         let action = REBALANCE.action;
         if !connection.supports(Feature::Rebalancing, action).await? {
-            return Err(
-                CommandError::failed(action, "the cluster is older than this `pm`")
-                    .next("use the cluster's version of `pm`, or run `pm cluster upgrade`"),
-            );
+            return Err(CommandError::failed(action, "the cluster is older than this `pm`")
+                .next("use the cluster's version of `pm`, or run `pm cluster upgrade`"));
         }
         let started = connection.change(&REBALANCE, (), &(), action).await?;
         if arguments.detach {
             return job::finish(connection, &started, action, true).await;
         }
-        let followed = follow(connection, started.job, action)
-            .await
-            .map_err(|mut error| {
-                if error.failure.is_some() {
-                    error.code = MOVE_FAILED.into();
-                }
-                error
-            });
+        let followed = follow(connection, started.job, action).await.map_err(|mut error| {
+            if error.failure.is_some() {
+                error.code = MOVE_FAILED.into();
+            }
+            error
+        });
         moves = followed?.story.moved;
     }
     connection.print(&moves, |moves| {
@@ -71,15 +67,5 @@ pub(crate) fn table_of(moves: &[InstanceMove]) -> String {
             one.to.to_string(),
         ]
     });
-    table(
-        &[
-            "WORKSPACE",
-            "APPLICATION",
-            "TYPE",
-            "INSTANCE",
-            "FROM NODE",
-            "TO NODE",
-        ],
-        rows,
-    )
+    table(&["WORKSPACE", "APPLICATION", "TYPE", "INSTANCE", "FROM NODE", "TO NODE"], rows)
 }

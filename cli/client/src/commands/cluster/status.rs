@@ -12,9 +12,7 @@ use crate::terminal::output::{in_future, table, variant_name};
 
 /// Shows the status. Problems have their own exit code, so that scripts can tell them from a failed request.
 pub(crate) async fn run(connection: &Connection) -> CommandResult {
-    let mut status = connection
-        .cluster_status("read the cluster's status")
-        .await?;
+    let mut status = connection.cluster_status("read the cluster's status").await?;
     for row in &mut status.outdated {
         if let (OutdatedKind::System, Some(node)) = (row.kind, row.node)
             // Without saved logins, the cluster's own command is the best guess.
@@ -27,11 +25,7 @@ pub(crate) async fn run(connection: &Connection) -> CommandResult {
         }
     }
     connection.print(&status, human)?;
-    if status.problems.is_empty() {
-        Ok(())
-    } else {
-        Err(CommandError::problems_found())
-    }
+    if status.problems.is_empty() { Ok(()) } else { Err(CommandError::problems_found()) }
 }
 
 /// The command that runs a script as root at the destination that `pm up` used, or else on this machine.
@@ -46,9 +40,7 @@ fn root_command(destination: Option<&str>, script: &str) -> String {
 }
 
 fn human(status: &ClusterStatus) -> String {
-    let leader = status
-        .leader
-        .map_or_else(|| "none".to_owned(), |leader| format!("node {leader}"));
+    let leader = status.leader.map_or_else(|| "none".to_owned(), |leader| format!("node {leader}"));
     let mut text = format!(
         "cluster    {}\nleader     {leader}, term {}\ncommitted  {}, applied {} on node {}\nprotocol   {}\n\n",
         status.id,
@@ -59,24 +51,12 @@ fn human(status: &ClusterStatus) -> String {
         describe_protocol(status),
     );
     text.push_str(&table(
-        &[
-            "NODE",
-            "NAME",
-            "PART",
-            "STATE",
-            "REACHES",
-            "LAG",
-            "DISK FREE",
-            "CERTIFICATE",
-            "RELEASE",
-            "API",
-        ],
+        &["NODE", "NAME", "PART", "STATE", "REACHES", "LAG", "DISK FREE", "CERTIFICATE", "RELEASE", "API"],
         status.members.iter().map(row),
     ));
     text.push('\n');
     for row in &status.outdated {
-        let [subject, reason, command] =
-            [&row.subject, &row.reason, &row.command].map(|part| host::printable(part));
+        let [subject, reason, command] = [&row.subject, &row.reason, &row.command].map(|part| host::printable(part));
         text.push_str(&format!("out of date: {subject}: {reason}\n  {command}\n"));
     }
     for problem in &status.application_problems {
@@ -112,10 +92,7 @@ fn describe_protocol(status: &ClusterStatus) -> String {
     if blockers.is_empty() {
         return format!("{active}, soon {newest}");
     }
-    format!(
-        "{active}, until every pacemaker supports {newest}: waiting for {}",
-        blockers.join(", ")
-    )
+    format!("{active}, until every pacemaker supports {newest}: waiting for {}", blockers.join(", "))
 }
 
 fn row(member: &MemberView) -> Vec<String> {
@@ -130,14 +107,9 @@ fn row(member: &MemberView) -> Vec<String> {
         member.name.clone(),
         variant_name(&member.part),
         state.to_owned(),
-        member
-            .cannot_reach
-            .as_deref()
-            .map_or_else(unknown, reachable_nodes),
+        member.cannot_reach.as_deref().map_or_else(unknown, reachable_nodes),
         member.lag.map_or_else(unknown, |lag| lag.to_string()),
-        member
-            .disk_available
-            .map_or_else(unknown, |bytes| ByteSize(bytes).to_string()),
+        member.disk_available.map_or_else(unknown, |bytes| ByteSize(bytes).to_string()),
         member.certificate_expires.map_or_else(unknown, in_future),
         program(member).unwrap_or_else(unknown),
         member.api.clone(),
@@ -172,14 +144,10 @@ mod tests {
 
     #[test]
     fn system_is_updated_as_the_user_who_installed_it() {
-        let [root, other] =
-            ["root@one", "ubuntu@one"].map(|target| root_command(Some(target), "a; b"));
+        let [root, other] = ["root@one", "ubuntu@one"].map(|target| root_command(Some(target), "a; b"));
 
         assert_eq!(root, "ssh -t root@one 'a; b'");
-        assert_eq!(
-            other,
-            r#"ssh -t ubuntu@one '$(command -v sudo) sh -c "a; b"'"#
-        );
+        assert_eq!(other, r#"ssh -t ubuntu@one '$(command -v sudo) sh -c "a; b"'"#);
     }
 
     #[test]

@@ -60,16 +60,11 @@ pub(super) async fn add(connection: &Connection, arguments: &AddArguments) -> Co
     })
 }
 
-pub(super) async fn remove(
-    connection: &Connection,
-    CronTarget { application, name }: &CronTarget,
-) -> CommandResult {
+pub(super) async fn remove(connection: &Connection, CronTarget { application, name }: &CronTarget) -> CommandResult {
     let view = connection.application(application).await?;
     let request = CronRequest { cron: name.clone() };
     let action = format!("remove cron `{name}` of `{application}`");
-    connection
-        .change(&REMOVE, view.id, &request, &action)
-        .await?;
+    connection.change(&REMOVE, view.id, &request, &action).await?;
     let result = serde_json::json!({ "cron": name, "removed": true });
     let text = format!("Removed cron `{name}` of `{application}`.");
     connection.print(&result, |_| text)

@@ -70,18 +70,7 @@ fn human(runs: &[CronRunView]) -> String {
         return "No runs are recorded.".to_owned();
     }
     table(
-        &[
-            "RUN",
-            "CRON",
-            "SCHEDULED",
-            "STATE",
-            "LATE",
-            "TOOK",
-            "TRIES",
-            "RELEASE",
-            "INSTANCE",
-            "OUTCOME",
-        ],
+        &["RUN", "CRON", "SCHEDULED", "STATE", "LATE", "TOOK", "TRIES", "RELEASE", "INSTANCE", "OUTCOME"],
         runs.iter().map(row),
     )
 }
@@ -105,10 +94,7 @@ fn scheduled(run: &CronRunView) -> String {
     match (run.trigger, run.count) {
         (CronTrigger::Manual, _) => format!("{} by hand", run.scheduled),
         (CronTrigger::Schedule, 0 | 1) => run.scheduled.to_string(),
-        (CronTrigger::Schedule, count) => format!(
-            "{} to {} ({count} times)",
-            run.scheduled, run.last_scheduled
-        ),
+        (CronTrigger::Schedule, count) => format!("{} to {} ({count} times)", run.scheduled, run.last_scheduled),
     }
 }
 

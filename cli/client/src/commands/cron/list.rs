@@ -28,9 +28,7 @@ fn human(view: &ApplicationView, crons: &[CronView]) -> String {
     );
     match (crons, is_served) {
         ([], true) => {
-            format!(
-                "`{application}` has no crons; its manifest names them under `crons`, or use `pm cron add`."
-            )
+            format!("`{application}` has no crons; its manifest names them under `crons`, or use `pm cron add`.")
         }
         ([], false) => idle,
         (crons, _) => {
@@ -68,11 +66,7 @@ fn row(cron: &CronView, all: &[CronView]) -> Vec<String> {
 /// The name alone where it is unique, so that users can type what they see.
 fn short_name(cron: &CronView, all: &[CronView]) -> String {
     let same = all.iter().filter(|other| other.name == cron.name);
-    if same.count() == 1 {
-        cron.name.clone()
-    } else {
-        cron.key()
-    }
+    if same.count() == 1 { cron.name.clone() } else { cron.key() }
 }
 
 fn next(cron: &CronView) -> String {
@@ -92,9 +86,7 @@ fn next(cron: &CronView) -> String {
 
 fn outcome(cron: &CronView, last: &CronRunView) -> String {
     let mut text = match last.state {
-        CronRunState::Succeeded | CronRunState::Waiting | CronRunState::Running => {
-            variant_name(&last.state)
-        }
+        CronRunState::Succeeded | CronRunState::Waiting | CronRunState::Running => variant_name(&last.state),
         CronRunState::Backoff
         | CronRunState::Failed
         | CronRunState::TimedOut

@@ -80,21 +80,14 @@ pub(super) async fn run(connection: &Connection, arguments: &RunArguments) -> Co
 }
 
 /// Polls until the run has ended.
-async fn wait(
-    connection: &Connection,
-    mut run: CronRunView,
-    action: &str,
-) -> CommandResult<CronRunView> {
+async fn wait(connection: &Connection, mut run: CronRunView, action: &str) -> CommandResult<CronRunView> {
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     let mut last_contact = Instant::now();
     let mut attempts = 0;
     while !run.state.is_final() {
         if run.state == CronRunState::Backoff && run.attempts > attempts {
             attempts = run.attempts;
-            connection.inform(&format!(
-                "attempt {attempts} failed: {}; trying again",
-                run.outcome
-            ));
+            connection.inform(&format!("attempt {attempts} failed: {}; trying again", run.outcome));
         }
         interval.tick().await;
         match connection.client.cron_run(run.id).await {
@@ -134,10 +127,8 @@ fn human(run: &CronRunView, answer: &str) -> String {
         "Run {} of `{}` succeeded{}{}.\n",
         run.id,
         run.cron,
-        run.duration
-            .map_or_else(String::new, |span| format!(" in {}", span.rounded())),
-        run.instance
-            .map_or_else(String::new, |instance| format!(" on instance {instance}")),
+        run.duration.map_or_else(String::new, |span| format!(" in {}", span.rounded())),
+        run.instance.map_or_else(String::new, |instance| format!(" on instance {instance}")),
     );
     for line in answer.lines() {
         text.push_str(&format!("    | {line}\n"));
@@ -186,10 +177,7 @@ fn interruption(arguments: &RunArguments, action: &str, application: &str) -> Co
         format!("wait to {action}"),
         "it was interrupted; the run continues in the cluster",
     )
-    .next(format!(
-        "`pm cron history {application} {}` shows its outcome",
-        typed(&arguments.target.name)
-    ))
+    .next(format!("`pm cron history {application} {}` shows its outcome", typed(&arguments.target.name)))
     .exit_code(INTERRUPTED)
 }
 
@@ -199,9 +187,7 @@ fn add_hint(error: CommandError, arguments: &RunArguments, application: &str) ->
         return error;
     }
     match error.code.as_str() {
-        "version_state" => error.next(format!(
-            "`pm release promote {application} N` makes a release current"
-        )),
+        "version_state" => error.next(format!("`pm release promote {application} N` makes a release current")),
         "busy" => error.next(format!(
             "`pm cron history {application} {}` shows the run in progress",
             typed(&arguments.target.name)
@@ -247,9 +233,12 @@ mod tests {
         let answer = "HTTP/1.1 500\u{1b}".to_owned();
         let text = failure(&run, answer, "run cron `clean`", "chores").human();
 
-        assert!(text.starts_with(
-            "error: could not run cron `clean`\n  why: run 12 took too long after 2 attempts: no answer within 5m\n"
-        ), "{text}");
+        assert!(
+            text.starts_with(
+                "error: could not run cron `clean`\n  why: run 12 took too long after 2 attempts: no answer within 5m\n"
+            ),
+            "{text}"
+        );
         assert!(text.contains("    | HTTP/1.1 500\u{fffd}\n"), "{text}");
         assert!(text.contains("`pm cron log 12`"), "{text}");
         assert!(text.contains("`pm logs chores`"), "{text}");
@@ -263,9 +252,6 @@ mod tests {
         let shown = human(&run, &first_lines(&text, &run));
 
         assert_eq!(shown.lines().count(), 1 + LINES_SHOWN + 1, "{shown}");
-        assert!(
-            shown.ends_with("… 3 more lines: pm cron log 12\n"),
-            "{shown}"
-        );
+        assert!(shown.ends_with("… 3 more lines: pm cron log 12\n"), "{shown}");
     }
 }

@@ -14,11 +14,7 @@ use crate::terminal::suggestion::typed_application;
 const BASE_IMAGE_ADVICE: &str = "the Dockerfile's base image could not be fetched: deploy again when its registry responds, or use `pm deploy --translate` if the project has no manifest";
 
 /// Puts the remedy first if the output of a failed deployment shows one, and stores it with the job.
-pub(super) async fn explain(
-    connection: &Connection,
-    name: &ApplicationName,
-    error: CommandError,
-) -> CommandError {
+pub(super) async fn explain(connection: &Connection, name: &ApplicationName, error: CommandError) -> CommandError {
     let (Some(job), true) = (error.job, error.code == code::JOB_FAILED) else {
         return error;
     };
@@ -30,15 +26,8 @@ pub(super) async fn explain(
     let (advice, next) = if view.current.is_none() && diagnosis::lacks_base_image(&output) {
         (BASE_IMAGE_ADVICE.to_owned(), BASE_IMAGE_ADVICE.to_owned())
     } else if let Some(advice) = diagnose(&view, &output) {
-        let separator = if connection.output.is_json() {
-            ". "
-        } else {
-            NEXT_LINE
-        };
-        let rest = error
-            .next
-            .as_ref()
-            .map_or_else(String::new, |next| format!("{separator}{next}"));
+        let separator = if connection.output.is_json() { ". " } else { NEXT_LINE };
+        let rest = error.next.as_ref().map_or_else(String::new, |next| format!("{separator}{next}"));
         (advice.clone(), format!("{advice}; then try again{rest}"))
     } else {
         return error;
@@ -51,19 +40,12 @@ pub(super) async fn explain(
 /// The remedy that the output of a failed release shows.
 pub(crate) fn diagnose(view: &ApplicationView, output: &str) -> Option<String> {
     let services: Vec<String> = view.used_services().map(|(plugin, _)| plugin).collect();
-    diagnosis::diagnose(&Failed {
-        application: &typed_application(view),
-        services: &services,
-        output,
-    })
+    diagnosis::diagnose(&Failed { application: &typed_application(view), services: &services, output })
 }
 
 /// Stores findings with a job, for its page in the console.
 async fn record(connection: &Connection, job: JobId, findings: Vec<PlanItem>) {
-    let stored = connection
-        .client
-        .change(&SET_FINDINGS, job, &findings, None)
-        .await;
+    let stored = connection.client.change(&SET_FINDINGS, job, &findings, None).await;
     // They are printed too. A cluster that is not upgraded has no place for them.
     if let Err(error) = stored.map_err(connection.failed("store the findings with the job"))
         && error.code != ProblemCode::PathNotFound

@@ -18,25 +18,17 @@ use crate::terminal::confirm;
 /// True for the name of an image. It needs a tag, a digest or a registry, so that a mistyped directory never runs a
 /// stranger's image.
 pub(crate) fn is_image(text: &str) -> bool {
-    let has_registry = text
-        .split_once('/')
-        .is_some_and(|(host, _)| host.contains('.'));
+    let has_registry = text.split_once('/').is_some_and(|(host, _)| host.contains('.'));
     is_reference(text) && (text.contains(':') || has_registry)
 }
 
 /// The image that the arguments name, if they name one.
 pub(super) fn from_arguments(arguments: &DeployArguments) -> CommandResult<Option<&str>> {
-    let reference = arguments
-        .directory
-        .to_str()
-        .filter(|text| is_image(text) && !arguments.directory.exists());
+    let reference = arguments.directory.to_str().filter(|text| is_image(text) && !arguments.directory.exists());
     if reference.is_none()
-        && (arguments.port.is_some()
-            || !arguments.volume.is_empty()
-            || arguments.auto_update.is_some())
+        && (arguments.port.is_some() || !arguments.volume.is_empty() || arguments.auto_update.is_some())
     {
-        let reason =
-            "--port, --volume and --auto-update are for an image with its tag, such as nginx:1";
+        let reason = "--port, --volume and --auto-update are for an image with its tag, such as nginx:1";
         return Err(CommandError::usage("deploy", reason)
             .next("for a project, write `port`, `volumes` or `auto_update` in its manifest"));
     }
@@ -47,59 +39,39 @@ pub(super) fn from_arguments(arguments: &DeployArguments) -> CommandResult<Optio
     Ok(reference)
 }
 
-pub(super) async fn run(
-    reference: &str,
-    arguments: &DeployArguments,
-    global: &GlobalArguments,
-) -> CommandResult {
+pub(super) async fn run(reference: &str, arguments: &DeployArguments, global: &GlobalArguments) -> CommandResult {
     let action = format!("deploy {reference}");
     let connection = Connection::to_workspace(global).await?;
     let name = application_name(reference, arguments, &action)?;
     let before = find(&connection, &name).await?;
-    let current = before
-        .iter()
-        .flat_map(|view| &view.versions)
-        .find(|version| version.is_current);
-    let types = current
-        .into_iter()
-        .flat_map(|version| &version.instance_types);
-    let matching = types.clone().find(|spec| {
-        spec.image
-            .as_deref()
-            .is_some_and(|image| repository(image) == repository(reference))
-    });
+    let current = before.iter().flat_map(|view| &view.versions).find(|version| version.is_current);
+    let types = current.into_iter().flat_map(|version| &version.instance_types);
+    let matching = types
+        .clone()
+        .find(|spec| spec.image.as_deref().is_some_and(|image| repository(image) == repository(reference)));
     if current.is_some()
         && !connection.review.is_dry_run
         && connection.review.asks
         && matching.is_none()
         && arguments.name.is_none()
     {
-        let warning =
-            format!("`{name}` runs something else than this image, and would be replaced.");
-        let next = format!(
-            "choose another name with --name, or replace the application with `--name {name}`"
-        );
+        let warning = format!("`{name}` runs something else than this image, and would be replaced.");
+        let next = format!("choose another name with --name, or replace the application with `--name {name}`");
         confirm::ask(&warning, name.as_str(), &action, &next)?;
     }
-    let has_image = types
-        .filter_map(|spec| spec.image.as_ref())
-        .any(|image| image.contains("sha256:"));
+    let has_image = types.filter_map(|spec| spec.image.as_ref()).any(|image| image.contains("sha256:"));
     if has_image && let Some(before) = &before {
         match update(&connection, reference, arguments, before).await {
             // An older cluster can only replace the whole manifest.
             Err(error)
-                if (error.code == ProblemCode::PathNotFound
-                    || error.code == ProblemCode::ReleaseNotInForce)
+                if (error.code == ProblemCode::PathNotFound || error.code == ProblemCode::ReleaseNotInForce)
                     && matching.is_none_or(|spec| !spec.interpolates) => {}
             result => return result,
         }
     }
     let port = arguments.port.or_else(|| matching?.port);
     let mut manifest = from_image(name.as_str(), reference, port).manifest;
-    if arguments
-        .auto_update
-        .unwrap_or_else(|| matching.is_some_and(|matching| matching.auto_update))
-    {
+    if arguments.auto_update.unwrap_or_else(|| matching.is_some_and(|matching| matching.auto_update)) {
         manifest.push_str("        auto_update: true\n");
     }
     if !arguments.volume.is_empty() {
@@ -109,10 +81,7 @@ pub(super) async fn run(
     let temp_dir = TemporaryDirectory::new().map_err(failed)?;
     std::fs::write(temp_dir.path().join(MANIFEST_FILE), manifest).map_err(failed)?;
     let deployment = Deployment {
-        arguments: DeployArguments {
-            directory: temp_dir.path().to_owned(),
-            ..arguments.clone()
-        },
+        arguments: DeployArguments { directory: temp_dir.path().to_owned(), ..arguments.clone() },
         label: Some(reference.to_owned()),
         ..Deployment::default()
     };
@@ -127,14 +96,11 @@ async fn update(
     before: &ApplicationView,
 ) -> CommandResult {
     let action = format!("deploy {reference}");
-    let name = ApplicationName::parse(&before.name)
-        .map_err(|error| CommandError::failed(&action, error.to_string()))?;
+    let name =
+        ApplicationName::parse(&before.name).map_err(|error| CommandError::failed(&action, error.to_string()))?;
     let values = [
         ("port", arguments.port.map(|port| port.to_string())),
-        (
-            "auto_update",
-            arguments.auto_update.map(|is_on| is_on.to_string()),
-        ),
+        ("auto_update", arguments.auto_update.map(|is_on| is_on.to_string())),
     ];
     let request = SetRequest {
         instance_type: None,
@@ -151,34 +117,17 @@ async fn update(
 
     let send = async || connection.change(&SET, before.id, &request, &action).await;
     for started in &when_idle(connection, &name, send).await?.jobs {
-        let deployment = StartedDeployment {
-            application: &name,
-            started,
-            before: Some(before),
-        };
-        connection.print(
-            &deployment.follow(connection, arguments, &action).await?,
-            human,
-        )?;
+        let deployment = StartedDeployment { application: &name, started, before: Some(before) };
+        connection.print(&deployment.follow(connection, arguments, &action).await?, human)?;
     }
     Ok(())
 }
 
-fn application_name(
-    reference: &str,
-    arguments: &DeployArguments,
-    action: &str,
-) -> CommandResult<ApplicationName> {
-    let image_name = repository(reference)
-        .rsplit('/')
-        .next()
-        .unwrap_or_default()
-        .replace('_', "-");
+fn application_name(reference: &str, arguments: &DeployArguments, action: &str) -> CommandResult<ApplicationName> {
+    let image_name = repository(reference).rsplit('/').next().unwrap_or_default().replace('_', "-");
     arguments
         .name
         .clone()
         .map_or_else(|| ApplicationName::parse(&image_name), Ok)
-        .map_err(|error| {
-            CommandError::usage(action, error.to_string()).next("choose one with --name")
-        })
+        .map_err(|error| CommandError::usage(action, error.to_string()).next("choose one with --name"))
 }

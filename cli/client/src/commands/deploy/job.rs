@@ -15,13 +15,7 @@ use crate::older_clusters::hint_at_old_cluster;
 use crate::terminal::suggestion::with_workspace;
 
 /// The topics of notices about the cluster's decisions. Notices about the manifest have already been printed.
-const DECISIONS: [&str; 5] = [
-    SERVICES_KEY,
-    SETTINGS_KEY,
-    image::NOTICE_KEY,
-    HOSTNAMES_KEY,
-    keep::KEY,
-];
+const DECISIONS: [&str; 5] = [SERVICES_KEY, SETTINGS_KEY, image::NOTICE_KEY, HOSTNAMES_KEY, keep::KEY];
 
 /// A deployment that has started, and the application as it was before.
 #[derive(Clone, Copy)]
@@ -39,25 +33,15 @@ impl StartedDeployment<'_> {
         arguments: &DeployArguments,
         action: &str,
     ) -> CommandResult<DeployOutput> {
-        let Self {
-            application,
-            started,
-            before,
-        } = self;
-        for notice in started
-            .notices
-            .iter()
-            .filter(|notice| DECISIONS.contains(&notice.path.as_str()))
-        {
+        let Self { application, started, before } = self;
+        for notice in started.notices.iter().filter(|notice| DECISIONS.contains(&notice.path.as_str())) {
             connection.progress.item(&PlanItem::notice(&notice.message));
         }
         let (release, job) = (started.version, started.job);
         // The user has agreed to the deployment, and so to what completes it.
         connection.confirms.take();
 
-        connection.inform(&format!(
-            "deploying release {release} of `{application}` (job {job})"
-        ));
+        connection.inform(&format!("deploying release {release} of `{application}` (job {job})"));
         if arguments.detach {
             // The deployment has begun, so it is no error if its story cannot be read.
             let story = connection.client.job(job).await.map(|view| view.story);
@@ -68,30 +52,23 @@ impl StartedDeployment<'_> {
                 ..DeployOutput::new(application, release)
             });
         }
-        let is_first =
-            before.is_none_or(|before| before.current.is_none()) && !arguments.no_promote;
+        let is_first = before.is_none_or(|before| before.current.is_none()) && !arguments.no_promote;
         let view = match follow(connection, job, action).await {
             Ok(view) => view,
             Err(error) => {
-                return Err(
-                    advice::explain(connection, application, hint_at_old_cluster(error)).await,
-                );
+                return Err(advice::explain(connection, application, hint_at_old_cluster(error)).await);
             }
         };
         if view.job.is_safe_update() {
             let typed = with_workspace(application.as_str(), &connection.workspace);
-            connection.inform(&format!(
-                "the data from before the update is the newest set in `pm service show {typed}`"
-            ));
-        } else if arguments.backup && !is_first {
             connection
-                .warn("nothing was backed up: the application has no database or files of its own");
+                .inform(&format!("the data from before the update is the newest set in `pm service show {typed}`"));
+        } else if arguments.backup && !is_first {
+            connection.warn("nothing was backed up: the application has no database or files of its own");
         }
         let findings = view.story.findings.iter();
-        let warnings = findings
-            .filter(|item| item.kind == PlanItemKind::Warning)
-            .map(|item| item.text.clone())
-            .collect();
+        let warnings =
+            findings.filter(|item| item.kind == PlanItemKind::Warning).map(|item| item.text.clone()).collect();
         if !arguments.no_promote {
             requests::report_requests(connection, &view.job, before).await;
         }

@@ -4,9 +4,7 @@
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
-use common::api::settings::{
-    CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView,
-};
+use common::api::settings::{CHANGE, ChangeSettings, LIST, SettingChange, SettingFilter, SettingView};
 use common::api::{ApplicationView, workspaces};
 use common::credentials::default_variables;
 use common::id::ApplicationName;
@@ -31,37 +29,21 @@ pub(super) async fn existing(
     action: &str,
 ) -> CommandResult<(Existing, bool)> {
     let has_run = |view: &&ApplicationView| view.current.or(view.previous).is_some();
-    let empty = ChangeSettings {
-        workspace: connection.workspace.clone(),
-        application: name.clone(),
-        changes: Vec::new(),
-    };
+    let empty =
+        ChangeSettings { workspace: connection.workspace.clone(), application: name.clone(), changes: Vec::new() };
     // A cluster supports references in variables if it supports comparisons, even if it refuses this empty change.
-    let is_old = view.filter(has_run).is_none()
-        && matches!(
-            connection.compare(&CHANGE, (), &empty, action).await,
-            Ok(None)
-        );
+    let is_old =
+        view.filter(has_run).is_none() && matches!(connection.compare(&CHANGE, (), &empty, action).await, Ok(None));
     if is_old {
         return Ok((Existing::default(), false));
     }
     let all = connection.get(&workspaces::LIST, (), action).await?;
-    let own = all
-        .iter()
-        .find(|workspace| workspace.stub == connection.workspace);
-    let mut existing = Existing {
-        kept: view.filter(has_run).map(|view| view.keep.clone()),
-        ..Existing::default()
-    };
+    let own = all.iter().find(|workspace| workspace.stub == connection.workspace);
+    let mut existing = Existing { kept: view.filter(has_run).map(|view| view.keep.clone()), ..Existing::default() };
     if let Some(workspace) = own {
         let secrets = workspace.secrets.iter().map(|name| (name, ""));
-        let values = workspace
-            .variables
-            .iter()
-            .map(|(name, value)| (name, value.as_str()));
-        let variables = values
-            .chain(secrets)
-            .map(|(name, value)| (name.to_string(), value.to_owned()));
+        let values = workspace.variables.iter().map(|(name, value)| (name, value.as_str()));
+        let variables = values.chain(secrets).map(|(name, value)| (name.to_string(), value.to_owned()));
         existing.variables.extend(variables);
     }
     let mut generation = Some(Generation::default());
@@ -70,9 +52,7 @@ pub(super) async fn existing(
         // A preview inherits this from its original.
         if has_run(&view) || own.is_some_and(|own| own.tags.contains_key(PREVIEW_OF)) {
             generation = Generation::of_release(|name| {
-                let setting = settings
-                    .iter()
-                    .find(|setting| setting.name.as_str() == name)?;
+                let setting = settings.iter().find(|setting| setting.name.as_str() == name)?;
                 Some(setting.value.as_deref().unwrap_or_default())
             });
         }
@@ -91,10 +71,7 @@ pub(super) async fn settings(
     view: &ApplicationView,
     action: &str,
 ) -> CommandResult<Vec<SettingView>> {
-    let filter = SettingFilter {
-        release: None,
-        inherited: Some(true),
-    };
+    let filter = SettingFilter { release: None, inherited: Some(true) };
     let all = connection.client.get(&LIST, view.id, &filter).await;
     all.map_err(connection.failed(action))
 }
@@ -104,10 +81,7 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
     existing.services = view.used_services().rev().collect();
     existing.databases = view.used_services().map(|(_, name)| name).collect();
     let release = view.current.or(view.previous);
-    let releases = view
-        .versions
-        .iter()
-        .filter(|version| Some(version.number) == release);
+    let releases = view.versions.iter().filter(|version| Some(version.number) == release);
     for spec in releases.flat_map(|release| &release.instance_types) {
         let existing_type = ExistingType {
             is_public: spec.is_public,
@@ -116,36 +90,21 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
         };
         existing.types.insert(spec.name.to_string(), existing_type);
         let is_kept = |path: &&String| view.keep.iter().any(|kept| kept.path() == Path::new(path));
-        existing
-            .volumes
-            .extend(spec.volumes.iter().filter(|path| !is_kept(path)).cloned());
+        existing.volumes.extend(spec.volumes.iter().filter(|path| !is_kept(path)).cloned());
     }
     for setting in settings {
         let is_of_manifest = setting.source.as_deref() == Some("manifest");
         // Until a deployment creates a service, only its variables show it.
         let (name, pending) = (&setting.name, setting.service_name());
         existing.databases.extend(pending.map(str::to_owned));
-        existing
-            .service_variables
-            .extend(pending.map(|_| name.to_string()));
-        if let Some(service) = pending.filter(|own| {
-            view.services
-                .iter()
-                .all(|service| service.name.as_str() != *own)
-        }) {
+        existing.service_variables.extend(pending.map(|_| name.to_string()));
+        if let Some(service) = pending.filter(|own| view.services.iter().all(|service| service.name.as_str() != *own)) {
             let plugins = [POSTGRES, MYSQL, MONGODB, REDIS].into_iter();
-            for plugin in plugins
-                .filter(|plugin| default_variables(plugin).any(|usual| usual == name.as_str()))
-            {
-                existing
-                    .services
-                    .entry(plugin.to_owned())
-                    .or_insert_with(|| service.to_owned());
+            for plugin in plugins.filter(|plugin| default_variables(plugin).any(|usual| usual == name.as_str())) {
+                existing.services.entry(plugin.to_owned()).or_insert_with(|| service.to_owned());
             }
         } else if setting.source.is_none_or(|source| source == "workspace") {
-            existing
-                .variables
-                .insert(name.to_string(), setting.value.unwrap_or_default());
+            existing.variables.insert(name.to_string(), setting.value.unwrap_or_default());
         } else if is_of_manifest {
             existing.manifest_variables.insert(name.to_string());
         }
@@ -154,14 +113,10 @@ fn add_own(view: &ApplicationView, settings: Vec<SettingView>, existing: &mut Ex
 
 /// The reason why an application cannot start, and the command that helps. None if it lacks no variable.
 fn describe_required(connection: &Connection, manifest: &Manifest) -> Option<(String, String)> {
-    let typed = with_workspace(
-        manifest.checked.spec.application.as_str(),
-        &connection.workspace,
-    );
+    let typed = with_workspace(manifest.checked.spec.application.as_str(), &connection.workspace);
     let required = manifest.needs.required.iter();
-    let (names, places): (Vec<&str>, Vec<String>) = required
-        .map(|(name, place)| (&**name, format!("{name} ({place})")))
-        .unzip();
+    let (names, places): (Vec<&str>, Vec<String>) =
+        required.map(|(name, place)| (&**name, format!("{name} ({place})"))).unzip();
     let reason = format!("the application cannot start without {}", places.join(", "));
     (!names.is_empty()).then(|| (reason, format!("`pm env set {typed} {}`", names.join(" "))))
 }
@@ -171,29 +126,20 @@ fn is_running(before: Option<&ApplicationView>) -> bool {
 }
 
 /// The lines of the plan about variables that stay unset. A running application gets none: it may not need them.
-pub(super) fn missing(
-    connection: &Connection,
-    manifest: &Manifest,
-    before: Option<&ApplicationView>,
-) -> Vec<PlanItem> {
-    let typed = with_workspace(
-        manifest.checked.spec.application.as_str(),
-        &connection.workspace,
-    );
+pub(super) fn missing(connection: &Connection, manifest: &Manifest, before: Option<&ApplicationView>) -> Vec<PlanItem> {
+    let typed = with_workspace(manifest.checked.spec.application.as_str(), &connection.workspace);
     let mut items = Vec::new();
     if is_running(before) || connection.review.is_dry_run {
         let required = describe_required(connection, manifest);
-        items.extend(
-            required.map(|(reason, command)| PlanItem::warning(format!("{reason}: run {command}"))),
-        );
+        items.extend(required.map(|(reason, command)| PlanItem::warning(format!("{reason}: run {command}"))));
     }
     if is_running(before) {
         let names = manifest.needs.generated.keys();
-        items.extend(names.map(|name| {
-            PlanItem::warning(format!(
-                "{name} is not set: run `pm env set {typed} {name} --generate`"
-            ))
-        }));
+        items.extend(
+            names.map(|name| {
+                PlanItem::warning(format!("{name} is not set: run `pm env set {typed} {name} --generate`"))
+            }),
+        );
     }
     if !manifest.settings.missing.is_empty() {
         let names = Vec::from_iter(manifest.settings.missing.iter().map(String::as_str)).join(" ");
@@ -217,9 +163,7 @@ pub(super) fn values(
     if let Some((reason, command)) = describe_required(connection, manifest)
         && !(io::stdin().is_terminal() && io::stderr().is_terminal())
     {
-        let next = format!(
-            "run {command}, which asks for the values, or set them as NAME=VALUE; then deploy again"
-        );
+        let next = format!("run {command}, which asks for the values, or set them as NAME=VALUE; then deploy again");
         return Err(CommandError::new(code::VARIABLES_MISSING, action, reason).next(next));
     }
     let needs = &manifest.needs;
@@ -227,8 +171,7 @@ pub(super) fn values(
     for (name, place) in &needs.required {
         connection.progress.clear();
         let label = format!("{place} needs {name}: ");
-        let value = ask(&label, is_secret_name(name))
-            .map_err(|error| CommandError::file(action, &error))?;
+        let value = ask(&label, is_secret_name(name)).map_err(|error| CommandError::file(action, &error))?;
         values.push((name, value, is_secret_name(name)));
     }
     for (name, length) in &needs.generated {

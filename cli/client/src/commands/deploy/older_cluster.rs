@@ -14,32 +14,18 @@ pub(super) async fn store_settings(connection: &Connection, plan: &Plan) -> Comm
     if let Some(view) = &plan.before
         && !changes.is_empty()
     {
-        let known = connection
-            .client
-            .get(&LIST, view.id, &SettingFilter::default())
-            .await;
+        let known = connection.client.get(&LIST, view.id, &SettingFilter::default()).await;
         let known = known.map_err(connection.failed(&plan.action))?;
-        changes.retain(|change| {
-            view.current.is_none() && known.iter().all(|setting| setting.name != change.name)
-        });
+        changes.retain(|change| view.current.is_none() && known.iter().all(|setting| setting.name != change.name));
     }
     changes.extend(plan.settings.iter().cloned());
     if changes.is_empty() || connection.review.is_dry_run {
         return Ok(());
     }
-    let request = ChangeSettings {
-        workspace: connection.workspace.clone(),
-        application: plan.application().clone(),
-        changes,
-    };
-    match connection
-        .change(&CHANGE, (), &request, &plan.action)
-        .await?
-        .job
-    {
-        Some(started) => follow(connection, started.job, &plan.action)
-            .await
-            .map(drop),
+    let request =
+        ChangeSettings { workspace: connection.workspace.clone(), application: plan.application().clone(), changes };
+    match connection.change(&CHANGE, (), &request, &plan.action).await?.job {
+        Some(started) => follow(connection, started.job, &plan.action).await.map(drop),
         None => Ok(()),
     }
 }

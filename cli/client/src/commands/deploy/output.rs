@@ -58,12 +58,7 @@ impl DeployOutput {
 }
 
 pub(super) fn human(deployed: &DeployOutput) -> String {
-    let DeployOutput {
-        application,
-        version,
-        job,
-        ..
-    } = deployed;
+    let DeployOutput { application, version, job, .. } = deployed;
     if let Some(revision) = &deployed.unchanged {
         return format!(
             "Nothing has changed: release {version} already is commit {revision}. `pm restart` replaces its processes, and `pm deploy --rebuild {application}` builds it again."

@@ -68,16 +68,13 @@ impl Package {
         .await?;
         check_mounted(&contents, &mounted, action)?;
         let local_data = local_data_notices(&contents, directory, &manifest.checked.spec);
-        let file = TemporaryFile::new().map_err(|error| {
-            CommandError::file(format!("{action}: make a temporary file"), &error)
-        })?;
+        let file = TemporaryFile::new()
+            .map_err(|error| CommandError::file(format!("{action}: make a temporary file"), &error))?;
         progress.begin_bytes("packing", contents.bytes());
         let (target, position) = (file.path(), progress.position());
         let seeded = manifest.settings.seeds.clone();
-        let (packed, seeds) = blocking(action, move || {
-            Ok((contents.pack(&target, &position)?, seeds(&contents, seeded)))
-        })
-        .await?;
+        let (packed, seeds) =
+            blocking(action, move || Ok((contents.pack(&target, &position)?, seeds(&contents, seeded)))).await?;
         let seeds = seeds.map_err(|error| CommandError::file(action, &error))?;
         progress.clear();
 
@@ -85,34 +82,21 @@ impl Package {
         notices.extend(hidden);
         notices.extend(local_data);
         notices.extend(forbidden_notices(directory, &manifest.checked.spec));
-        notices.extend(
-            git_ignored
-                .iter()
-                .take(GIT_IGNORED_LISTED)
-                .map(ignored_notice),
-        );
+        notices.extend(git_ignored.iter().take(GIT_IGNORED_LISTED).map(ignored_notice));
         if is_recognized {
-            let changed = revision::listed_files(
-                directory,
-                &["--modified", "--ignored", "--exclude-standard"],
-            );
-            let changed = changed
-                .iter()
-                .filter(|path| directory.join(path).exists())
-                .take(GIT_IGNORED_LISTED);
+            let changed = revision::listed_files(directory, &["--modified", "--ignored", "--exclude-standard"]);
+            let changed = changed.iter().filter(|path| directory.join(path).exists()).take(GIT_IGNORED_LISTED);
             notices.extend(changed.map(|path| {
-                format!("{} is deployed with your changes, because git tracks it although .gitignore lists it", path.display())
+                format!(
+                    "{} is deployed with your changes, because git tracks it although .gitignore lists it",
+                    path.display()
+                )
             }));
         }
         for notice in &notices {
             progress.line(&format!("notice: {notice}"));
         }
-        Ok(Self {
-            reference: packed.reference,
-            notices,
-            seeds,
-            file,
-        })
+        Ok(Self { reference: packed.reference, notices, seeds, file })
     }
 
     /// Uploads the package. For a known application, only what is new is sent.
@@ -123,9 +107,7 @@ impl Package {
         action: &str,
     ) -> CommandResult {
         let progress = &connection.progress;
-        if self.reference.size > FULL_UPLOAD_BYTES
-            && self.upload_changes(connection, application).await
-        {
+        if self.reference.size > FULL_UPLOAD_BYTES && self.upload_changes(connection, application).await {
             return Ok(());
         }
         progress.begin_bytes("uploading", self.reference.size);
@@ -192,16 +174,9 @@ fn list_project(
         }
         needed.insert(path);
     }
-    let contexts = Vec::from_iter(
-        images
-            .iter()
-            .filter_map(|image| build_context(source, image)),
-    );
+    let contexts = Vec::from_iter(images.iter().filter_map(|image| build_context(source, image)));
     let named = contexts.iter().flat_map(|context| &context.named);
-    let exemptions = Exemptions {
-        tracked: needed,
-        named: named.cloned().collect(),
-    };
+    let exemptions = Exemptions { tracked: needed, named: named.cloned().collect() };
     let contents = Contents::from_project(source, &exemptions)?;
     let notice = hidden_notice(contents.hidden_by_gitignore(), &contexts);
     Ok((contents, notice))
@@ -217,17 +192,10 @@ fn local_data_notices(contents: &Contents, directory: &Path, spec: &VersionSpec)
 
 /// Refuses a package with which an image could not start.
 fn check_mounted(contents: &Contents, mounted: &[PathBuf], action: &str) -> CommandResult {
-    mounted
-        .iter()
-        .find(|path| !contents.has(path))
-        .map_or(Ok(()), |path| {
-            let reason = format!(
-                "an image needs {}, which is missing or not deployed",
-                path.display()
-            );
-            Err(CommandError::new(code::FILE, action, reason)
-                .next(format!("add it, or remove its line from {PMIGNORE}")))
-        })
+    mounted.iter().find(|path| !contents.has(path)).map_or(Ok(()), |path| {
+        let reason = format!("an image needs {}, which is missing or not deployed", path.display());
+        Err(CommandError::new(code::FILE, action, reason).next(format!("add it, or remove its line from {PMIGNORE}")))
+    })
 }
 
 /// Notices about paths that sites forbid to everyone, because their rules cannot be evaluated.
@@ -277,22 +245,17 @@ fn pack_error(action: &str, error: &PackError) -> CommandError {
     let failure = CommandError::new(code::FILE, action, host::error_chain(error));
     match error {
         PackError::Read { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
-            failure.next(format!(
-                "make it readable, or add it to {PMIGNORE} if the application does not need it"
-            ))
+            failure.next(format!("make it readable, or add it to {PMIGNORE} if the application does not need it"))
         }
         PackError::Write { source, .. } => {
             let temp_dir = std::env::temp_dir();
-            let reason = format!(
-                "could not write the package to {}: {source}",
-                temp_dir.display()
-            );
+            let reason = format!("could not write the package to {}: {source}", temp_dir.display());
             CommandError::new(code::FILE, action, reason)
                 .next("free some space there, or set TMPDIR to a directory with enough space")
         }
-        _ if error.exceeds_limit() => failure.next(format!(
-            "list what the application does not need in {PMIGNORE}, one pattern per line"
-        )),
+        _ if error.exceeds_limit() => {
+            failure.next(format!("list what the application does not need in {PMIGNORE}, one pattern per line"))
+        }
         _ => failure,
     }
 }

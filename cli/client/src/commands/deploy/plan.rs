@@ -45,20 +45,10 @@ impl Plan {
         let arguments = &deployment.arguments;
         let name = manifest.checked.spec.application.clone();
         let directory = &arguments.directory;
-        let label = deployment
-            .label
-            .clone()
-            .unwrap_or_else(|| directory.display().to_string());
-        let action = format!(
-            "deploy `{name}` from {label} to workspace `{}`",
-            connection.workspace
-        );
+        let label = deployment.label.clone().unwrap_or_else(|| directory.display().to_string());
+        let action = format!("deploy `{name}` from {label} to workspace `{}`", connection.workspace);
         let is_current = connection.supports(Feature::Deployments, &action).await?;
-        let support = if is_current {
-            ClusterSupport::Current
-        } else {
-            ClusterSupport::Older
-        };
+        let support = if is_current { ClusterSupport::Current } else { ClusterSupport::Older };
         let manifest = fit_runtimes(connection, arguments, manifest, support).await?;
         // It does not exist before its first deployment.
         let before = connection.application(&name).await.ok();
@@ -76,9 +66,7 @@ impl Plan {
         }
         if observation.is_some() && !connection.supports(Feature::FirstStarts, &action).await? {
             observation = None;
-            let is_first = before
-                .as_ref()
-                .is_none_or(|before| before.current.is_none());
+            let is_first = before.as_ref().is_none_or(|before| before.current.is_none());
             items.extend((is_first && manifest.is_recognized()).then(|| PlanItem::warning(
                 "until the cluster is upgraded, it does not observe the first start: `pm status` shows the files that must be kept",
             )));
@@ -88,18 +76,14 @@ impl Plan {
         }
         items.iter().for_each(|item| connection.progress.item(item));
 
-        let project = Project {
-            directory,
-            named: deployment.named.as_ref().unwrap_or(directory),
-        };
+        let project = Project { directory, named: deployment.named.as_ref().unwrap_or(directory) };
         // Without a manifest, the application has the name of its directory, which another project may share.
         if manifest.is_recognized() && arguments.name.is_none() {
             project.check(connection, &name, &action).await?;
         }
         // A project with a manifest may be built in a new directory each time.
-        let origin = project
-            .origin()
-            .filter(|origin| manifest.is_recognized() || !matches!(origin, Origin::Path { .. }));
+        let origin =
+            project.origin().filter(|origin| manifest.is_recognized() || !matches!(origin, Origin::Path { .. }));
         let answers = needs::values(connection, &manifest, before.as_ref(), &action)?;
         Ok(Self {
             settings: [deployment.settings.clone(), answers].concat(),
@@ -118,12 +102,7 @@ impl Plan {
     }
 
     /// The request for a package. The kept paths and services of a concluded manifest are only suggestions.
-    pub(super) fn request(
-        &self,
-        connection: &Connection,
-        deployment: &Deployment,
-        package: &Package,
-    ) -> DeployRequest {
+    pub(super) fn request(&self, connection: &Connection, deployment: &Deployment, package: &Package) -> DeployRequest {
         let (manifest, arguments) = (&self.manifest, &deployment.arguments);
         let mut request = DeployRequest {
             workspace: connection.workspace.clone(),
@@ -142,18 +121,13 @@ impl Plan {
         };
         if manifest.is_recognized() {
             let spec = &manifest.checked.spec;
-            let databases = spec
-                .services
-                .iter()
-                .filter(|service| !service.is_directory());
+            let databases = spec.services.iter().filter(|service| !service.is_directory());
             request.manifest = without_suggestions(&manifest.text);
             request.suggested_keep.clone_from(&spec.keep);
             request.suggested_services = databases.map(SuggestedService::from).collect();
         }
         if self.support == ClusterSupport::Current {
-            request
-                .suggested_keep
-                .extend(manifest.needs.image_databases.iter().cloned());
+            request.suggested_keep.extend(manifest.needs.image_databases.iter().cloned());
             let of_package = package.notices.iter().map(PlanItem::notice);
             request.project = ProjectFacts {
                 plan: self.items.iter().cloned().chain(of_package).collect(),
@@ -183,20 +157,10 @@ fn observation_of(deployment: &Deployment, manifest: &Manifest) -> Option<Observ
 }
 
 /// The conclusions about a project, or the notices about its manifest, and the variables that it lacks.
-fn items_of(
-    connection: &Connection,
-    manifest: &Manifest,
-    before: Option<&ApplicationView>,
-) -> Vec<PlanItem> {
+fn items_of(connection: &Connection, manifest: &Manifest, before: Option<&ApplicationView>) -> Vec<PlanItem> {
     let notices = manifest.checked.notices.iter();
     let of_file = notices.filter(|notice| !manifest.is_recognized() || !notice.path.is_empty());
     let of_file = of_file.map(|notice| notice_item(&manifest.path, notice));
     let missing = needs::missing(connection, manifest, before);
-    manifest
-        .plan
-        .iter()
-        .cloned()
-        .chain(of_file)
-        .chain(missing)
-        .collect()
+    manifest.plan.iter().cloned().chain(of_file).chain(missing).collect()
 }

@@ -22,37 +22,26 @@ pub(super) async fn run(arguments: &DeployArguments, global: &GlobalArguments) -
         promote: !arguments.no_promote,
         confirms,
     };
-    let send = async || {
-        connection
-            .redeploy(&REBUILD, before.id, &request, &action)
-            .await
-    };
+    let send = async || connection.redeploy(&REBUILD, before.id, &request, &action).await;
     let started = when_idle(connection, &name, send).await;
     let started = match (started, before.current) {
         (Err(error), Some(version)) if error.code == code::UNCHANGED => {
-            let result = serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });
-            return connection.print(&result, |_| {
-                format!("Nothing has changed: release {version} has the newest images.")
-            });
+            let result =
+                serde_json::json!({ "application": name, "version": version, "job": null, "urls": before.urls });
+            return connection
+                .print(&result, |_| format!("Nothing has changed: release {version} has the newest images."));
         }
         (started, _) => started?,
     };
     connection.inform("building the source of the current release again; no files are sent");
-    let started = StartedDeployment {
-        application: &name,
-        started: &started,
-        before: Some(&before),
-    };
+    let started = StartedDeployment { application: &name, started: &started, before: Some(&before) };
     let deployed = started.follow(connection, arguments, &action).await?;
     connection.print(&deployed, human)
 }
 
 /// The application that the arguments name. A word without a slash is its name, even if a directory has it too.
 fn application(arguments: &DeployArguments) -> CommandResult<ApplicationName> {
-    let argument = arguments
-        .directory
-        .to_str()
-        .filter(|argument| !argument.starts_with('.'));
+    let argument = arguments.directory.to_str().filter(|argument| !argument.starts_with('.'));
     let named = argument.and_then(|argument| ApplicationName::parse(argument).ok());
     match arguments.name.clone().or(named) {
         Some(name) => Ok(name),

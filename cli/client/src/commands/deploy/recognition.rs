@@ -49,31 +49,23 @@ pub(super) fn read_manifest(arguments: &DeployArguments) -> CommandResult<Manife
         options.existing = None;
         manifest::detect(action, directory, name, options).map_err(|_| error)
     };
-    let has_manifest = arguments.manifest.is_some()
-        || manifest::may_be_ours(&directory.join(manifest::MANIFEST_FILE));
+    let has_manifest = arguments.manifest.is_some() || manifest::may_be_ours(&directory.join(manifest::MANIFEST_FILE));
     match arguments.approach.chosen() {
         Some(Approach::Dockerfile) if has_manifest => {
             arguments.approach.check_unused_dockerfile("a manifest")?;
             manifest::read(action, path, name)
         }
-        Some(_) if has_manifest => Err(CommandError::usage(
-            action,
-            "--compose, --public and --translate are for projects without a manifest",
-        )),
-        Some(_) => manifest::detect(action, directory, name, arguments.approach.options())
-            .or_else(retry_without_plan),
+        Some(_) if has_manifest => {
+            Err(CommandError::usage(action, "--compose, --public and --translate are for projects without a manifest"))
+        }
+        Some(_) => manifest::detect(action, directory, name, arguments.approach.options()).or_else(retry_without_plan),
         None => manifest::read(action, path, arguments.name.as_ref()).or_else(|error| {
             // An existing application may not be built from the files that fit best. `fit_runtimes` finds out.
-            if arguments.manifest.is_some()
-                || !matches!(manifest::find(action, directory), Ok(None))
-            {
+            if arguments.manifest.is_some() || !matches!(manifest::find(action, directory), Ok(None)) {
                 return Err(error);
             }
             let detect = |existing| {
-                let options = RecognitionOptions {
-                    existing,
-                    ..RecognitionOptions::new(Approach::Language)
-                };
+                let options = RecognitionOptions { existing, ..RecognitionOptions::new(Approach::Language) };
                 manifest::detect(action, directory, name, options)
             };
             // A named application may also have a start command that the project lacks. Any file stands in for it.
@@ -106,8 +98,7 @@ pub(super) async fn fit_runtimes(
     let runtimes = connection.get(&runtimes::LIST, (), &action).await?;
     let before = find(connection, &manifest.checked.spec.application).await?;
     let name = &manifest.checked.spec.application;
-    let (mut existing, is_planned) =
-        needs::existing(connection, name, before.as_ref(), &action).await?;
+    let (mut existing, is_planned) = needs::existing(connection, name, before.as_ref(), &action).await?;
     let chosen = arguments.approach.chosen();
     let approach = chosen.unwrap_or_else(|| approach_of(before.as_ref()));
     if matches!(approach, Approach::Best | Approach::Dockerfile) {
@@ -122,10 +113,7 @@ pub(super) async fn fit_runtimes(
     let detect = |flags: &ApproachArguments, existing: &Existing, available: &[_]| {
         let options = RecognitionOptions {
             runtimes: &runtimes,
-            toolchains: toolchains.map(|toolchains| Toolchains {
-                available,
-                ..toolchains
-            }),
+            toolchains: toolchains.map(|toolchains| Toolchains { available, ..toolchains }),
             approach,
             existing: is_planned.then_some(existing),
             compose: ComposeOptions {
@@ -160,20 +148,13 @@ pub(super) async fn fit_runtimes(
 }
 
 /// The toolchains of an application; none if the cluster has none, or if it has always used the programs of the nodes.
-fn toolchains<'a>(
-    runtimes: &[RuntimeView],
-    application: Option<&'a ApplicationView>,
-) -> Option<Toolchains<'a>> {
+fn toolchains<'a>(runtimes: &[RuntimeView], application: Option<&'a ApplicationView>) -> Option<Toolchains<'a>> {
     let has = |ability: Capability| {
-        runtimes
-            .iter()
-            .any(|runtime| runtime.plugin == IMAGE && runtime.version == ability.version())
+        runtimes.iter().any(|runtime| runtime.plugin == IMAGE && runtime.version == ability.version())
     };
-    let current =
-        application.and_then(|view| view.versions.iter().find(|version| version.is_current));
+    let current = application.and_then(|view| view.versions.iter().find(|version| version.is_current));
     let current = current.map_or(&[][..], |version| &version.tools);
-    let may_begin =
-        has(Capability::Toolchains) && application.is_none_or(|view| !view.uses_installed_tools);
+    let may_begin = has(Capability::Toolchains) && application.is_none_or(|view| !view.uses_installed_tools);
     (may_begin || current.iter().any(|tool| !tool.is_installed)).then(|| Toolchains {
         current,
         available: &[],
@@ -235,10 +216,7 @@ mod tests {
 
     #[test]
     fn dockerfile_flag_takes_a_path_only_after_an_equals_sign() {
-        let (bare, named) = (
-            parse(&["--dockerfile", "shop"]),
-            parse(&["--dockerfile=./ops/live"]),
-        );
+        let (bare, named) = (parse(&["--dockerfile", "shop"]), parse(&["--dockerfile=./ops/live"]));
 
         assert_eq!(bare.directory, Path::new("shop"));
         assert_eq!(bare.approach.options().dockerfile, Some(""));

@@ -20,20 +20,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Prints the figures, if the application is busy and all routers have answered. A script that asks for JSON does not
 /// wait for them.
-pub(super) async fn report_requests(
-    connection: &Connection,
-    job: &Job,
-    before: Option<&ApplicationView>,
-) {
+pub(super) async fn report_requests(connection: &Connection, job: &Job, before: Option<&ApplicationView>) {
     if connection.output.is_json() || before.is_none_or(|before| before.current.is_none()) {
         return;
     }
     if let Ok(Some((requests, errors))) = timeout(TIMEOUT, count(connection, job)).await {
         let noun = if requests == 1 { "request" } else { "requests" };
         let (requests, errors) = (with_commas(requests), with_commas(errors));
-        connection.inform(&format!(
-            "{requests} {noun} during the switch, {errors} failed"
-        ));
+        connection.inform(&format!("{requests} {noun} during the switch, {errors} failed"));
     }
 }
 
@@ -50,11 +44,7 @@ async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
     let mut ticker = host::ticker(POLL_INTERVAL);
     loop {
         ticker.tick().await;
-        let statistics = connection
-            .client
-            .get(&APPLICATIONS, (), &query)
-            .await
-            .ok()?;
+        let statistics = connection.client.get(&APPLICATIONS, (), &query).await.ok()?;
         let (all, _) = sum(&statistics, Timestamp(0), ended);
         if all < BUSY_REQUESTS || !statistics.silent.is_empty() {
             return None;
@@ -68,17 +58,12 @@ async fn count(connection: &Connection, job: &Job) -> Option<(u64, u64)> {
 
 /// The requests and errors in the steps that overlap with a period.
 fn sum(statistics: &Statistics, from: Timestamp, until: Timestamp) -> (u64, u64) {
-    let points = statistics
-        .series
-        .iter()
-        .flat_map(|series| (0..).zip(&series.points));
+    let points = statistics.series.iter().flat_map(|series| (0..).zip(&series.points));
     let in_range = points.filter(|(number, _)| {
         let start = statistics.from.after(Span(statistics.step.0 * number));
         start <= until && start.after(statistics.step) > from
     });
-    in_range.fold((0, 0), |(requests, errors), (_, point)| {
-        (requests + point.requests, errors + point.errors)
-    })
+    in_range.fold((0, 0), |(requests, errors), (_, point)| (requests + point.requests, errors + point.errors))
 }
 
 fn with_commas(number: u64) -> String {

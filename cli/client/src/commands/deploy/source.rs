@@ -22,27 +22,19 @@ pub(super) fn deploy_action(directory: &Path) -> String {
 pub(super) fn open(mut arguments: DeployArguments) -> CommandResult<(Source, Deployment)> {
     let (branch, commit) = (arguments.branch.as_deref(), arguments.commit.as_deref());
     // `Source::open` refuses these flags for anything but a repository.
-    let mut source =
-        if arguments.directory == Path::new(STANDARD_STREAM) && branch.or(commit).is_none() {
-            Source::from_stdin(arguments.name.as_ref())?
-        } else {
-            Source::open(&arguments.directory, branch, commit)?
-        };
+    let mut source = if arguments.directory == Path::new(STANDARD_STREAM) && branch.or(commit).is_none() {
+        Source::from_stdin(arguments.name.as_ref())?
+    } else {
+        Source::open(&arguments.directory, branch, commit)?
+    };
     let top = source.directory.clone();
-    source.enter(&ProjectFolder {
-        directory: arguments.dir.clone(),
-        manifest: None,
-    })?;
+    source.enter(&ProjectFolder { directory: arguments.dir.clone(), manifest: None })?;
     // The manifest may be in the fetched repository or archive.
     if let Some(path) = &arguments.manifest
         && top != arguments.directory
     {
-        let mut candidates = [&source.directory, &top]
-            .into_iter()
-            .map(|base| base.join(path));
-        arguments.manifest = candidates
-            .find(|file| file.is_file())
-            .or_else(|| Some(path.clone()));
+        let mut candidates = [&source.directory, &top].into_iter().map(|base| base.join(path));
+        arguments.manifest = candidates.find(|file| file.is_file()).or_else(|| Some(path.clone()));
     }
     // The directories above a fetched source are not the user's.
     let is_fetched = top != arguments.directory || session::is_active();
@@ -54,13 +46,7 @@ pub(super) fn open(mut arguments: DeployArguments) -> CommandResult<(Source, Dep
 impl Deployment {
     /// The deployment of a directory, without any flags.
     pub fn of_directory(directory: PathBuf) -> Self {
-        Self {
-            arguments: DeployArguments {
-                directory,
-                ..DeployArguments::default()
-            },
-            ..Self::default()
-        }
+        Self { arguments: DeployArguments { directory, ..DeployArguments::default() }, ..Self::default() }
     }
 
     /// The deployment of a pushed commit. Narrows its source to the application's folder.
@@ -91,15 +77,8 @@ impl Deployment {
             && !arguments.clean
             && arguments.approach.chosen().is_none();
         Ok(Self {
-            named: Some(std::mem::replace(
-                &mut arguments.directory,
-                source.directory.clone(),
-            )),
-            skips: if source.is_repository && is_plain {
-                Skip::SameCommit
-            } else {
-                Skip::Nothing
-            },
+            named: Some(std::mem::replace(&mut arguments.directory, source.directory.clone())),
+            skips: if source.is_repository && is_plain { Skip::SameCommit } else { Skip::Nothing },
             arguments,
             ..Self::default()
         })
@@ -110,8 +89,7 @@ impl Deployment {
         let arguments = &mut self.arguments;
         if arguments.manifest.is_none()
             && arguments.approach.chosen().is_none()
-            && let Some((top, member)) =
-                workspace::find(&arguments.directory, limit.map(PathBuf::as_path))
+            && let Some((top, member)) = workspace::find(&arguments.directory, limit.map(PathBuf::as_path))
         {
             arguments.directory = top;
             arguments.approach.member = Some(member);

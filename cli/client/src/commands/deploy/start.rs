@@ -23,19 +23,14 @@ pub(super) struct Start<'a> {
 
 impl Start<'_> {
     /// Starts the deployment that the user has seen. If the application changes in between, they see it again.
-    pub(super) async fn confirm_and_send(
-        &self,
-        mut request: DeployRequest,
-    ) -> CommandResult<JobStarted> {
+    pub(super) async fn confirm_and_send(&self, mut request: DeployRequest) -> CommandResult<JobStarted> {
         if self.plan.support == ClusterSupport::Older {
             older_cluster::store_settings(self.connection, self.plan).await?;
         }
         loop {
             request.confirms = None;
-            request.confirms = when_idle(self.connection, self.plan.application(), async || {
-                self.confirm(&request).await
-            })
-            .await?;
+            request.confirms =
+                when_idle(self.connection, self.plan.application(), async || self.confirm(&request).await).await?;
             match self.send(&request).await {
                 Err(error) if error.code == ProblemCode::ComparisonStale => {
                     self.connection.inform(STALE);
@@ -47,8 +42,7 @@ impl Start<'_> {
 
     /// Shows the comparison. Returns its ID if a person was there to read it.
     async fn confirm(&self, request: &DeployRequest) -> CommandResult<Option<Digest>> {
-        let (connection, name, action) =
-            (self.connection, self.plan.application(), &self.plan.action);
+        let (connection, name, action) = (self.connection, self.plan.application(), &self.plan.action);
         if !connection.shows_comparisons() {
             return Ok(None);
         }
@@ -58,10 +52,7 @@ impl Start<'_> {
         {
             wait_for(connection, name, job).await?;
         }
-        let dry_run = connection
-            .compare(&DEPLOY, (), request, action)
-            .await?
-            .unwrap_or_default();
+        let dry_run = connection.compare(&DEPLOY, (), request, action).await?.unwrap_or_default();
         if connection.review.is_dry_run {
             let decisions = dry_run.plan.iter().skip(request.project.plan.len());
             decisions.for_each(|item| connection.progress.item(item));
@@ -95,11 +86,7 @@ impl Start<'_> {
                 suggested_services: Vec::new(),
                 unless_unchanged: false,
                 // The second release already supports revisions.
-                revision: if needs_v3 {
-                    request.revision.clone()
-                } else {
-                    None
-                },
+                revision: if needs_v3 { request.revision.clone() } else { None },
                 ..request.clone()
             };
             return Box::pin(self.send(&older)).await;
@@ -107,11 +94,7 @@ impl Start<'_> {
         let failed = self.connection.failed(&self.plan.action);
         match answer {
             Err(error) if is_unknown_package(&error) => {
-                let uploading = self.package.upload(
-                    self.connection,
-                    self.plan.application(),
-                    &self.plan.action,
-                );
+                let uploading = self.package.upload(self.connection, self.plan.application(), &self.plan.action);
                 uploading.await?;
                 self.send_once(request).await?.map_err(failed)
             }
@@ -120,21 +103,14 @@ impl Start<'_> {
     }
 
     /// Sends the request when it is this deployment's turn.
-    async fn send_once(
-        &self,
-        request: &DeployRequest,
-    ) -> CommandResult<Result<JobStarted, pacemaker_client::Error>> {
+    async fn send_once(&self, request: &DeployRequest) -> CommandResult<Result<JobStarted, pacemaker_client::Error>> {
         let attempt = async || {
             self.check_current(request).await?;
             let key = idempotency_key()?;
             match self.connection.client.deploy(request, &key).await {
                 // The caller recovers from these two.
-                Err(error) if is_unknown_field(&error) || is_unknown_package(&error) => {
-                    Ok(Err(error))
-                }
-                result => result
-                    .map(Ok)
-                    .map_err(self.connection.failed(&self.plan.action)),
+                Err(error) if is_unknown_field(&error) || is_unknown_package(&error) => Ok(Err(error)),
+                result => result.map(Ok).map_err(self.connection.failed(&self.plan.action)),
             }
         };
         when_idle(self.connection, self.plan.application(), attempt).await
@@ -158,16 +134,10 @@ impl Start<'_> {
         };
         if skips_current && request.revision.as_ref() == Some(&revision) {
             let reason = "the commit is already current";
-            return Err(CommandError::new(
-                code::UNCHANGED,
-                &self.plan.action,
-                reason,
-            ));
+            return Err(CommandError::new(code::UNCHANGED, &self.plan.action, reason));
         }
         match follows {
-            Some(expected) if revision.commit != *expected => {
-                Err(superseded_error(&self.plan.action))
-            }
+            Some(expected) if revision.commit != *expected => Err(superseded_error(&self.plan.action)),
             Some(_) | None => Ok(()),
         }
     }
@@ -180,9 +150,7 @@ fn is_unknown_field(error: &pacemaker_client::Error) -> bool {
 }
 
 fn is_unknown_package(error: &pacemaker_client::Error) -> bool {
-    error
-        .problem()
-        .is_some_and(|problem| problem.code == ProblemCode::PackageNotFound)
+    error.problem().is_some_and(|problem| problem.code == ProblemCode::PackageNotFound)
 }
 
 /// The error if another deployment was faster.

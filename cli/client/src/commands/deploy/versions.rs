@@ -21,24 +21,13 @@ pub(super) async fn look_up(
     let deadline = tokio::time::Instant::now() + WAIT;
     let mut available = Vec::new();
     for tool in spec.tools() {
-        if current
-            .iter()
-            .any(|used| !used.is_installed && used.name == tool.name && used.wanted == tool.wanted)
-        {
+        if current.iter().any(|used| !used.is_installed && used.name == tool.name && used.wanted == tool.wanted) {
             continue;
         }
-        let Ok(Some(versions)) =
-            tokio::time::timeout_at(deadline, list(connection, &tool.name)).await
-        else {
+        let Ok(Some(versions)) = tokio::time::timeout_at(deadline, list(connection, &tool.name)).await else {
             break;
         };
-        available.push((
-            tool.name.clone(),
-            versions
-                .iter()
-                .map(|version| range::numbers(version))
-                .collect(),
-        ));
+        available.push((tool.name.clone(), versions.iter().map(|version| range::numbers(version)).collect()));
     }
     available
 }
@@ -65,10 +54,7 @@ pub(super) fn name_installed(plan: &mut [PlanItem], runtimes: &[RuntimeView]) {
 /// None if the cluster does not answer, which the deployment itself will report.
 async fn list(connection: &Connection, name: &str) -> Option<Vec<String>> {
     loop {
-        let listing = connection
-            .get(&VERSIONS, name.to_owned(), "list the versions of a tool")
-            .await
-            .ok()?;
+        let listing = connection.get(&VERSIONS, name.to_owned(), "list the versions of a tool").await.ok()?;
         if listing.is_finished {
             return Some(listing.versions);
         }
@@ -82,12 +68,11 @@ mod tests {
     /// C7
     #[test]
     fn plan_names_the_version_that_runs_instead_of_latest() {
-        let runtimes =
-            ["latest", "3", "3.9", "3.9.18", "3.13", "3.13.0"].map(|version| RuntimeView {
-                plugin: "paasmaker.runtime.python".to_owned(),
-                version: version.to_owned(),
-                nodes: 1,
-            });
+        let runtimes = ["latest", "3", "3.9", "3.9.18", "3.13", "3.13.0"].map(|version| RuntimeView {
+            plugin: "paasmaker.runtime.python".to_owned(),
+            version: version.to_owned(),
+            nodes: 1,
+        });
         for (wanted, expected) in [("latest", "3.13.0"), ("3.9", "3.9.18"), ("3.1", "3.1")] {
             let mut plan = [PlanItem {
                 topic: Some(PlanTopic::Language),

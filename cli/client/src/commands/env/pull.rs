@@ -26,7 +26,8 @@ use crate::terminal::{session, value};
 const SERVICES: &str = "PM_SERVICES";
 
 /// The variables that describe the node or the sandbox, and would be wrong on this machine.
-const NODE_VARIABLES: &str = "HOME HOSTNAME LANG NODE_EXTRA_CA_CERTS PATH PM_INSTANCE PM_RUN PWD SSL_CERT_FILE TMPDIR VIRTUAL_ENV";
+const NODE_VARIABLES: &str =
+    "HOME HOSTNAME LANG NODE_EXTRA_CA_CERTS PATH PM_INSTANCE PM_RUN PWD SSL_CERT_FILE TMPDIR VIRTUAL_ENV";
 
 /// Arguments of `pm env pull`.
 #[derive(Debug, Args)]
@@ -43,32 +44,18 @@ pub(crate) struct PullArguments {
 
 pub(super) async fn run(
     connection: &Connection,
-    PullArguments {
-        application,
-        file,
-        instance_type,
-    }: &PullArguments,
+    PullArguments { application, file, instance_type }: &PullArguments,
 ) -> CommandResult {
-    let action = format!(
-        "write the variables of `{application}` to {}",
-        file.display()
-    );
+    let action = format!("write the variables of `{application}` to {}", file.display());
     let failed = |reason: String| CommandError::failed(&action, reason);
     let is_session = session::is_active();
-    if !is_session
-        && file.exists()
-        && !std::fs::read(file).is_ok_and(|text| text.starts_with(PULLED_HEADER.as_bytes()))
+    if !is_session && file.exists() && !std::fs::read(file).is_ok_and(|text| text.starts_with(PULLED_HEADER.as_bytes()))
     {
-        return Err(
-            failed("the file exists, and this command has not written it".to_owned()).next(
-                format!("name another one: `pm env pull {application} .env.cluster`"),
-            ),
-        );
+        return Err(failed("the file exists, and this command has not written it".to_owned())
+            .next(format!("name another one: `pm env pull {application} .env.cluster`")));
     }
     let id = connection.application(application).await?.id;
-    let mut variables = read_variables(connection, id, instance_type.clone())
-        .await
-        .map_err(failed)?;
+    let mut variables = read_variables(connection, id, instance_type.clone()).await.map_err(failed)?;
     let mut services: BTreeMap<ServiceName, Map<String, Value>> =
         serde_json::from_str(variables.get(SERVICES).map_or("{}", String::as_str))
             .map_err(|_| failed(format!("{SERVICES} is not valid JSON")))?;
@@ -78,9 +65,7 @@ pub(super) async fn run(
         if is_session {
             redirect(credentials, &mut variables, ([127, 0, 0, 1], port).into());
             let forward = format!("{port}:{name}.{application}.{}:1", connection.workspace);
-            connection.inform(&format!(
-                "To reach `{name}`, run `ssh` with `-N -L {forward}`."
-            ));
+            connection.inform(&format!("To reach `{name}`, run `ssh` with `-N -L {forward}`."));
             continue;
         }
         let tunnel = Tunnel::to(application, name).await.map_err(failed)?;
@@ -89,32 +74,18 @@ pub(super) async fn run(
     }
     variables.insert(SERVICES.to_owned(), json!(services).to_string());
     let text = PULLED_HEADER.to_owned()
-        + &format_dotenv(
-            connection,
-            variables
-                .iter()
-                .map(|(name, value)| (name.as_str(), value.as_str())),
-        );
+        + &format_dotenv(connection, variables.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     if is_session {
         return connection.print(&variables, |_| text);
     }
-    let written =
-        std::path::absolute(file).and_then(|file| host::write_private(&file, text.as_bytes()));
+    let written = std::path::absolute(file).and_then(|file| host::write_private(&file, text.as_bytes()));
     written.map_err(|error| CommandError::file(&action, &error))?;
-    connection.print(&json!({ "path": file }), |_| {
-        format!("Wrote {}, with secrets.", file.display())
-    })?;
+    connection.print(&json!({ "path": file }), |_| format!("Wrote {}, with secrets.", file.display()))?;
     if tunnels.is_empty() {
         return Ok(());
     }
-    connection
-        .inform("Its addresses lead to the application's real databases until you press Ctrl-C.");
-    let (reason, ..) = select_all(
-        tunnels
-            .iter()
-            .map(|tunnel| Box::pin(tunnel.serve(&connection.client, id))),
-    )
-    .await;
+    connection.inform("Its addresses lead to the application's real databases until you press Ctrl-C.");
+    let (reason, ..) = select_all(tunnels.iter().map(|tunnel| Box::pin(tunnel.serve(&connection.client, id)))).await;
     Err(failed(reason))
 }
 
@@ -132,37 +103,24 @@ async fn read_variables(
     };
     let printed = output_of(&connection.client, id, request).await?;
     let pairs = printed.split('\0').filter_map(|pair| pair.split_once('='));
-    let app_variables =
-        pairs.filter(|(name, _)| !NODE_VARIABLES.split(' ').any(|other| other == *name));
-    Ok(app_variables
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect())
+    let app_variables = pairs.filter(|(name, _)| !NODE_VARIABLES.split(' ').any(|other| other == *name));
+    Ok(app_variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
 }
 
 fn is_database(credentials: &Map<String, Value>) -> bool {
     let protocol = credentials.get("protocol").and_then(Value::as_str);
-    KINDS
-        .iter()
-        .any(|kind| Some(kind.protocol) == protocol && kind.database.is_some())
+    KINDS.iter().any(|kind| Some(kind.protocol) == protocol && kind.database.is_some())
 }
 
 /// Replaces the address of a database in its credentials, in URLs, and in pairs such as `DB_HOST` and `DB_PORT`.
-fn redirect(
-    credentials: &mut Map<String, Value>,
-    variables: &mut BTreeMap<String, String>,
-    tunnel: SocketAddr,
-) {
+fn redirect(credentials: &mut Map<String, Value>, variables: &mut BTreeMap<String, String>, tunnel: SocketAddr) {
     let Some(old) = address(credentials) else {
         return;
     };
     let (host, port) = old.rsplit_once(':').unwrap_or_default();
     let host = host.trim_matches(['[', ']']);
     for (name, value) in variables {
-        if value == host
-            && ["HOST", "SERVER", "ADDR"]
-                .iter()
-                .any(|part| name.contains(part))
-        {
+        if value == host && ["HOST", "SERVER", "ADDR"].iter().any(|part| name.contains(part)) {
             *value = tunnel.ip().to_string();
         } else if value == port && name.ends_with("PORT") {
             *value = tunnel.port().to_string();
@@ -170,9 +128,6 @@ fn redirect(
             *value = value.replace(&old, &tunnel.to_string());
         }
     }
-    credentials.insert(
-        FORWARDED.to_owned(),
-        json!({ "hostname": tunnel.ip(), "port": tunnel.port() }),
-    );
+    credentials.insert(FORWARDED.to_owned(), json!({ "hostname": tunnel.ip(), "port": tunnel.port() }));
     forward(credentials);
 }

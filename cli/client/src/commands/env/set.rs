@@ -75,10 +75,7 @@ impl std::str::FromStr for Assignment {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (text, None),
         };
-        Ok(Self {
-            name: name.parse()?,
-            value,
-        })
+        Ok(Self { name: name.parse()?, value })
     }
 }
 
@@ -88,23 +85,14 @@ pub(super) async fn run(connection: &Connection, arguments: &SetArguments) -> Co
     let mut changes = Vec::new();
     let with_value = arguments.settings.iter().find(|one| one.value.is_some());
     if let Some(with_value) = with_value.filter(|_| arguments.generate) {
-        let reason = format!(
-            "--generate creates the values, but `{}` already has one",
-            with_value.name
-        );
+        let reason = format!("--generate creates the values, but `{}` already has one", with_value.name);
         return Err(CommandError::usage(action, reason));
     }
     // Comes first, so that users do not type a secret for the wrong application.
     new_application::warn_if_new(connection, &arguments.application).await;
     let to_prompt = arguments.settings.iter();
     let to_prompt = to_prompt.filter(|setting| setting.value.is_none()).count();
-    if let [
-        Assignment { name, value: None },
-        Assignment {
-            name: next,
-            value: None,
-        },
-    ] = arguments.settings.as_slice()
+    if let [Assignment { name, value: None }, Assignment { name: next, value: None }] = arguments.settings.as_slice()
         && next.as_str().contains(|one: char| one.is_ascii_lowercase())
         && !arguments.generate
     {

@@ -34,8 +34,7 @@ pub(super) async fn run(
     let action = format!("fetch the repository of `{application}`");
     let request = std::env::var(REQUEST_VARIABLE).ok();
     let request = request.and_then(|text| serde_json::from_str::<FetchTask>(&text).ok());
-    let request =
-        request.ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
+    let request = request.ok_or_else(|| failed(&action, &"this command is only for the cluster"))?;
     let mut fetched = Fetched::default();
     let deployed = fetch_and_deploy((&request, commit), application, global, &mut fetched).await;
     let error = deployed.as_ref().err().map(|error| FetchError {
@@ -67,9 +66,7 @@ async fn fetch_and_deploy(
         revision: fetched.revision.as_ref(),
         context: format!("{application} in {}", global.workspace),
     };
-    reporter
-        .report(Progress::Begun, "It is being deployed.", None)
-        .await;
+    reporter.report(Progress::Begun, "It is being deployed.", None).await;
     let deployed = match Deployment::of_folder(application, &mut source, &request.folder) {
         Ok(deployment) => deployment.connect_and_deploy(global).await,
         Err(error) => Err(error),
@@ -94,19 +91,11 @@ pub(super) async fn plan(
 ) -> CommandResult {
     let action = format!("fetch the repository of `{application}`");
     let request = serde_json::from_reader(io::stdin().take(REQUEST_MAX_BYTES));
-    let request: FetchTask =
-        request.map_err(|_| failed(&action, &"this command is only for the console"))?;
+    let request: FetchTask = request.map_err(|_| failed(&action, &"this command is only for the console"))?;
     if !is_repository(&request.url) {
-        return Err(failed(
-            &action,
-            &"its address must begin like `https://` or `git@`",
-        ));
+        return Err(failed(&action, &"its address must begin like `https://` or `git@`"));
     }
-    let mut source = fetch(
-        &request,
-        None,
-        "enter the credentials under “Private repository”",
-    )?;
+    let mut source = fetch(&request, None, "enter the credentials under “Private repository”")?;
     let mut deployment = Deployment::of_folder(application, &mut source, &request.folder)?;
     deployment.arguments.assume_command = assume_command;
     let mut global = global.clone();
@@ -128,11 +117,7 @@ fn fetch(request: &FetchTask, commit: Option<&str>, next: &str) -> CommandResult
 /// Gives an error of git its own code and this advice, if the repository has refused access.
 pub(super) fn mark_refusal(mut error: CommandError, next: &str) -> CommandError {
     // The last is GitHub's response to a fine-grained token that may not read the contents.
-    let patterns = [
-        "could not read Username",
-        "Authentication failed",
-        "access to repository not granted",
-    ];
+    let patterns = ["could not read Username", "Authentication failed", "access to repository not granted"];
     if patterns.iter().any(|sign| error.reason.contains(sign)) {
         FetchError::ACCESS_REFUSED.clone_into(&mut error.code);
         error.next(next)
@@ -174,23 +159,11 @@ struct Reporter<'a> {
 impl Reporter<'_> {
     /// If the forge refuses the status, this only prints a notice.
     async fn report(&self, progress: Progress, description: &str, url: Option<&str>) {
-        let FetchTask {
-            url: repository,
-            keys,
-            forge,
-            ..
-        } = self.request;
-        let (Some(forge), Some(token), Some(revision)) = (forge, &keys.password, self.revision)
-        else {
+        let FetchTask { url: repository, keys, forge, .. } = self.request;
+        let (Some(forge), Some(token), Some(revision)) = (forge, &keys.password, self.revision) else {
             return;
         };
-        let status = Status {
-            commit: &revision.commit,
-            progress,
-            description,
-            url,
-            context: &self.context,
-        };
+        let status = Status { commit: &revision.commit, progress, description, url, context: &self.context };
         let Some(request) = forge.status(repository, &status) else {
             return;
         };

@@ -44,11 +44,8 @@ enum ForgeError {
 }
 
 pub(super) async fn run(output: Output) -> CommandResult {
-    let task = std::env::var(REQUEST_VARIABLE)
-        .ok()
-        .and_then(|text| serde_json::from_str(&text).ok());
-    let task: ForgeTask =
-        task.ok_or_else(|| failed("ask the forge", &"this command is only for the cluster"))?;
+    let task = std::env::var(REQUEST_VARIABLE).ok().and_then(|text| serde_json::from_str(&text).ok());
+    let task: ForgeTask = task.ok_or_else(|| failed("ask the forge", &"this command is only for the cluster"))?;
     let mut result = ForgeResult::default();
     if let Err(error) = carry_out(&task, &mut result).await {
         if let ForgeError::RateLimited(seconds) = error {
@@ -63,10 +60,7 @@ pub(super) async fn run(output: Output) -> CommandResult {
     output.bytes(&serde_json::to_vec(&result).map_err(|error| failed("ask the forge", &error))?)
 }
 
-async fn carry_out(
-    ForgeTask { repository, action }: &ForgeTask,
-    result: &mut ForgeResult,
-) -> Result<(), ForgeError> {
+async fn carry_out(ForgeTask { repository, action }: &ForgeTask, result: &mut ForgeResult) -> Result<(), ForgeError> {
     if let ForgeAction::SetHook { url, secret } = action {
         let api = ForgeApi::find(repository).await?;
         result.forge = Some(api.forge);
@@ -84,9 +78,7 @@ async fn carry_out(
     {
         let api = ForgeApi::find(repository).await?;
         result.checks = api.checks(commit).await.map_err(|error| match error {
-            ForgeError::Refused(StatusCode::FORBIDDEN) => {
-                ForgeError::ChecksRefused(api.forge.permissions_for_checks())
-            }
+            ForgeError::Refused(StatusCode::FORBIDDEN) => ForgeError::ChecksRefused(api.forge.permissions_for_checks()),
             error => error,
         })?;
         if result.checks == Checks::default() {
@@ -121,9 +113,7 @@ fn newest_commit(repository: &FetchTask) -> CommandResult<String> {
         commit: None,
         credentials: &Credentials::from_keys(&repository.keys, &repository.url)?,
     };
-    remote
-        .newest_commit()
-        .map_err(|error| super::fetch::mark_refusal(error, ""))
+    remote.newest_commit().map_err(|error| super::fetch::mark_refusal(error, ""))
 }
 
 /// The API of one repository.
@@ -141,12 +131,7 @@ impl<'a> ForgeApi<'a> {
         let api_of = |forge: Forge| {
             let url = forge.api_of(&repository.url).ok_or(ForgeError::Unknown)?;
             let (client, token) = (client.clone(), repository.keys.password.as_ref());
-            Ok(Self {
-                client,
-                forge,
-                url,
-                token,
-            })
+            Ok(Self { client, forge, url, token })
         };
         if let Some(forge) = repository.forge.or_else(|| Forge::of_host(&repository.url)) {
             return api_of(forge);
@@ -164,12 +149,7 @@ impl<'a> ForgeApi<'a> {
         Err(ForgeError::Unknown)
     }
 
-    async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<Value>,
-    ) -> Result<Response, ForgeError> {
+    async fn send(&self, method: Method, path: &str, body: Option<Value>) -> Result<Response, ForgeError> {
         let mut request = self.client.request(method, format!("{}{path}", self.url));
         if let Some(token) = self.token {
             let (header, scheme) = self.forge.authorization();
@@ -243,16 +223,11 @@ impl<'a> ForgeApi<'a> {
         let mut all = Vec::new();
         let separator = if path.contains('?') { '&' } else { '?' };
         for page in 1..=PAGES_MAX {
-            let path =
-                format!("/{path}{separator}page={page}&per_page={PAGE_LENGTH}&limit={PAGE_LENGTH}");
+            let path = format!("/{path}{separator}page={page}&per_page={PAGE_LENGTH}&limit={PAGE_LENGTH}");
             let response = self.send(Method::GET, &path, None).await?;
-            let links = response
-                .headers()
-                .get("link")
-                .and_then(|links| links.to_str().ok());
+            let links = response.headers().get("link").and_then(|links| links.to_str().ok());
             // Not every version of Gitea says whether another page follows.
-            let has_next = self.forge == Forge::Gitea
-                || links.is_some_and(|links| links.contains("rel=\"next\""));
+            let has_next = self.forge == Forge::Gitea || links.is_some_and(|links| links.contains("rel=\"next\""));
             let mut body = read(response).await?;
             let entries = body.pointer_mut(pointer).and_then(Value::as_array_mut);
             let entries = entries.map(std::mem::take).unwrap_or_default();
@@ -268,9 +243,7 @@ impl<'a> ForgeApi<'a> {
     /// Replaces the webhooks with this URL. The old ones go last, so that a failure leaves them working.
     async fn set_hook(&self, url: &str, secret: Option<&Secret>) -> Result<(), ForgeError> {
         let hooks = self.list("hooks", "").await?;
-        let ids = hooks
-            .iter()
-            .filter_map(|hook| self.forge.hook_id(hook, url));
+        let ids = hooks.iter().filter_map(|hook| self.forge.hook_id(hook, url));
         let mut old: Vec<String> = ids.map(|id| format!("/hooks/{id}")).collect();
         if let Some(secret) = secret {
             let hook = Some(self.forge.new_hook(url, secret.reveal()));
@@ -292,11 +265,7 @@ impl<'a> ForgeApi<'a> {
 
 async fn read(mut response: Response) -> Result<Value, ForgeError> {
     let mut bytes = Vec::new();
-    while let Some(chunk) = response
-        .chunk()
-        .await
-        .map_err(reqwest::Error::without_url)?
-    {
+    while let Some(chunk) = response.chunk().await.map_err(reqwest::Error::without_url)? {
         bytes.extend_from_slice(&chunk);
         if bytes.len() > PAGE_MAX_BYTES {
             return Err(ForgeError::Unreadable);
@@ -308,9 +277,7 @@ async fn read(mut response: Response) -> Result<Value, ForgeError> {
 /// The seconds to wait, if a refusal is due to a rate limit. GitHub also uses 403 for that.
 fn pause_of(status: StatusCode, headers: &HeaderMap) -> Option<u64> {
     let number = |name: &str| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
-    let reset = (number("x-ratelimit-remaining") == Some(0))
-        .then(|| number("x-ratelimit-reset"))
-        .flatten();
+    let reset = (number("x-ratelimit-remaining") == Some(0)).then(|| number("x-ratelimit-reset")).flatten();
     let until_reset = reset.map(|at| at.saturating_sub(node::tls::wall_clock().0 / 1000));
     let unnamed = (status == StatusCode::TOO_MANY_REQUESTS).then_some(DEFAULT_PAUSE_SECONDS);
     number("retry-after").or(until_reset).or(unnamed)

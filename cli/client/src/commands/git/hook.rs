@@ -7,9 +7,7 @@ use clap::Args;
 use common::id::ApplicationName;
 use common::repository::ProjectFolder;
 
-use super::receiver::{
-    APPLICATION, BRANCH, CURRENT, FOLDER, PUSH_OPTIONS, REPOSITORY, UNKNOWN, UNKNOWN_DESCRIPTION,
-};
+use super::receiver::{APPLICATION, BRANCH, CURRENT, FOLDER, PUSH_OPTIONS, REPOSITORY, UNKNOWN, UNKNOWN_DESCRIPTION};
 use super::{BRANCHES, capture_stdout, failed};
 use crate::commands::deploy::{Deployment, superseded_error};
 use crate::connection::access::GlobalArguments;
@@ -56,13 +54,8 @@ pub(super) async fn run(pushed: &PushedArguments, global: &GlobalArguments) -> C
         quarantine: std::env::var_os("GIT_QUARANTINE_PATH").map(PathBuf::from),
     };
     let mut source = Source::from_commit(&repository, &pushed.new, application.as_str())?;
-    let folder =
-        serde_json::from_str(&variable(FOLDER)?).map_err(|error| failed(action, &error))?;
-    let folder = ProjectFolder {
-        directory: push_option("dir="),
-        manifest: push_option("manifest="),
-    }
-    .or(folder);
+    let folder = serde_json::from_str(&variable(FOLDER)?).map_err(|error| failed(action, &error))?;
+    let folder = ProjectFolder { directory: push_option("dir="), manifest: push_option("manifest=") }.or(folder);
     let deployment = Deployment {
         // Of two simultaneous pushes, the second does not know about the first.
         follows: std::env::var(CURRENT).ok().filter(|_| !is_replacing()),
@@ -82,11 +75,7 @@ fn check_branch(name: &str, action: &str) -> CommandResult {
     }
     let branch = branch.as_deref().unwrap_or(BRANCHES[0]);
     let next = format!("push it to `{branch}`: git push REMOTE {name}:{branch}");
-    Err(failed(
-        action,
-        &format!("this remote does not deploy the branch `{name}`"),
-    )
-    .next(next))
+    Err(failed(action, &format!("this remote does not deploy the branch `{name}`")).next(next))
 }
 
 fn check_commit(pushed: &PushedArguments, action: &str) -> CommandResult {
@@ -98,8 +87,7 @@ fn check_commit(pushed: &PushedArguments, action: &str) -> CommandResult {
     let kind = capture_stdout(hook_git(&["cat-file", "-t", &pushed.new]), action)?;
     if kind != "commit" {
         let reason = format!("it is a {kind}, not a commit");
-        return Err(failed(action, &reason)
-            .next("push the commit that it refers to: git push REMOTE 'TAG^{}:main'"));
+        return Err(failed(action, &reason).next("push the commit that it refers to: git push REMOTE 'TAG^{}:main'"));
     }
     let reference = hook_git(&["rev-parse", "--quiet", "--verify", &pushed.reference]);
     let current = capture_stdout(reference, action).unwrap_or_default();
@@ -116,9 +104,8 @@ fn check_commit(pushed: &PushedArguments, action: &str) -> CommandResult {
     }
     let unknown = std::env::var(UNKNOWN_DESCRIPTION).unwrap_or(unknown);
     let reason = format!("the pushed commit does not include the current one, {unknown}");
-    Err(failed(action, &reason).next(
-        "fetch and merge that commit first, or replace it: git push --force --push-option=replace REMOTE BRANCH",
-    ))
+    Err(failed(action, &reason)
+        .next("fetch and merge that commit first, or replace it: git push --force --push-option=replace REMOTE BRANCH"))
 }
 
 /// Runs git with the environment of the hook, in which it sees the pushed objects.
@@ -136,9 +123,5 @@ fn is_replacing() -> bool {
 /// The rest of the last push option with this beginning.
 fn push_option(prefix: &str) -> Option<String> {
     let options = std::fs::read_to_string(PUSH_OPTIONS).ok()?;
-    options
-        .lines()
-        .rev()
-        .find_map(|option| option.strip_prefix(prefix))
-        .map(str::to_owned)
+    options.lines().rev().find_map(|option| option.strip_prefix(prefix)).map(str::to_owned)
 }

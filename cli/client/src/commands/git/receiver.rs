@@ -109,8 +109,7 @@ pub(super) async fn serve(arguments: &ServeArguments, global: &GlobalArguments) 
     let application = &arguments.application;
     let action = format!("receive a push for `{application}`");
     if arguments.service != RECEIVE_PACK {
-        let reason =
-            "this remote only accepts pushes: fetch from the repository that you pushed from";
+        let reason = "this remote only accepts pushes: fetch from the repository that you pushed from";
         return Err(failed(&action, &reason));
     }
     let known = ExistingObjects::All(pushing_repository(&action)?);
@@ -125,18 +124,13 @@ pub(super) async fn serve(arguments: &ServeArguments, global: &GlobalArguments) 
 }
 
 /// Receives a push that arrived at the cluster. Each request of git's HTTP protocol is a process of its own.
-pub(super) async fn handle_push(
-    arguments: &AnswerArguments,
-    global: &GlobalArguments,
-) -> CommandResult {
+pub(super) async fn handle_push(arguments: &AnswerArguments, global: &GlobalArguments) -> CommandResult {
     let application = &arguments.application;
     let action = format!("receive a push for `{application}`");
     let cache = std::env::var_os(CACHE).map(|cache| PathBuf::from(cache).join("push/objects"));
     let options: &[&str] = match arguments {
         AnswerArguments { stateful: true, .. } => &[],
-        AnswerArguments {
-            advertise: true, ..
-        } => &["--stateless-rpc", "--advertise-refs"],
+        AnswerArguments { advertise: true, .. } => &["--stateless-rpc", "--advertise-refs"],
         AnswerArguments { .. } => &["--stateless-rpc"],
     };
     let push = Push {
@@ -153,9 +147,7 @@ pub(super) async fn handle_push(
 fn pushing_repository(action: &str) -> CommandResult<PathBuf> {
     // Git runs this in the pushing repository, or sets GIT_DIR to it.
     let pushing = std::env::var_os("GIT_DIR").map_or_else(|| PathBuf::from("."), PathBuf::from);
-    let pushing = pushing
-        .canonicalize()
-        .map_err(|error| failed(action, &error))?;
+    let pushing = pushing.canonicalize().map_err(|error| failed(action, &error))?;
     let pushing_text = pushing.to_string_lossy();
     let common = git(&["-C", &pushing_text, "rev-parse", "--git-common-dir"]);
     let common = pushing.join(capture_stdout(common, action)?).canonicalize();
@@ -177,16 +169,13 @@ struct Push<'a> {
 impl Push<'_> {
     async fn receive(&self, global: &GlobalArguments, action: &str) -> CommandResult {
         // Ctrl-C stops git and its children. This process must survive it to remove the directory.
-        let _interrupted =
-            signal(SignalKind::interrupt()).map_err(|error| failed(action, &error))?;
+        let _interrupted = signal(SignalKind::interrupt()).map_err(|error| failed(action, &error))?;
         let temp_dir = TemporaryDirectory::new().map_err(|error| failed(action, &error))?;
         let repository = temp_dir.path().join("push.git");
         let path = repository.to_string_lossy().into_owned();
         capture_stdout(git(&["init", "--quiet", "--bare", &path]), action)?;
         let prepared = self.known.show(&repository);
-        prepared
-            .and_then(|()| add_hooks(&repository))
-            .map_err(|error| failed(action, &error))?;
+        prepared.and_then(|()| add_hooks(&repository)).map_err(|error| failed(action, &error))?;
         let hooks = repository.join("hooks").to_string_lossy().into_owned();
         // Overrides the user's global hooks.
         let own_hooks = ("core.hooksPath", hooks.as_str());
@@ -241,10 +230,7 @@ impl ExistingObjects {
         match self {
             Self::All(pushing) => {
                 let alternates = objects.join("info/alternates");
-                fs::write(
-                    alternates,
-                    format!("{}\n", pushing.join("objects").display()),
-                )
+                fs::write(alternates, format!("{}\n", pushing.join("objects").display()))
             }
             Self::Earlier(kept) => {
                 let packs = kept.join("pack");
@@ -280,13 +266,7 @@ fn advertise(revision: &Revision, repository: &str, branch: Option<&str>) -> boo
     let branches = branch.map_or_else(|| BRANCHES.to_vec(), |branch| vec![branch]);
     branches.into_iter().all(|branch| {
         let reference = format!("refs/heads/{branch}");
-        let update = [
-            "--git-dir",
-            repository,
-            "update-ref",
-            &reference,
-            &revision.commit,
-        ];
+        let update = ["--git-dir", repository, "update-ref", &reference, &revision.commit];
         capture_stdout(git(&update), "compare the commits").is_ok()
     })
 }
@@ -308,25 +288,12 @@ async fn current(
     let folder = match connection.client.get(&VIEW, found.id, &NoQuery {}).await {
         Ok(repository) => repository.folder,
         // It has no repository, or the cluster is of the first release.
-        Err(error)
-            if error
-                .problem()
-                .is_some_and(|problem| [404, 422].contains(&problem.status)) =>
-        {
+        Err(error) if error.problem().is_some_and(|problem| [404, 422].contains(&problem.status)) => {
             ProjectFolder::default()
         }
         Err(error) => {
-            return Err(connection
-                .failed(format!("find the repository of `{application}`"))(
-                error
-            ));
+            return Err(connection.failed(format!("find the repository of `{application}`"))(error));
         }
     };
-    Ok((
-        found
-            .versions
-            .into_iter()
-            .find(|version| version.is_current),
-        folder,
-    ))
+    Ok((found.versions.into_iter().find(|version| version.is_current), folder))
 }

@@ -33,30 +33,20 @@ pub(crate) struct RemoteArguments {
 }
 
 pub(super) fn run(arguments: &RemoteArguments, global: &GlobalArguments) -> CommandResult {
-    let RemoteArguments {
-        application,
-        name,
-        branch,
-        ..
-    } = arguments;
+    let RemoteArguments { application, name, branch, .. } = arguments;
     let action = format!("add the remote `{name}`");
     let address = address(arguments, global, &action)?;
     let key = format!("remote.{name}.url");
     let known = capture_stdout(git(&["config", "--get", &key]), &action).ok();
     let known = known.filter(|known| *known != address);
-    if known
-        .as_ref()
-        .is_some_and(|known| !known.starts_with(TRANSPORT))
-    {
+    if known.as_ref().is_some_and(|known| !known.starts_with(TRANSPORT)) {
         let reason = "there is another remote with that name";
         return Err(failed(&action, &reason).next("choose another name with --name"));
     }
     // Large files are read from this repository when the commit is checked out, so git-lfs has nothing to upload.
     let lfs_key = format!("remote.{name}.lfsurl");
     let git_dir = capture_stdout(git(&["rev-parse", "--git-common-dir"]), &action)?;
-    let git_dir = Path::new(&git_dir)
-        .canonicalize()
-        .map_err(|error| failed(&action, &error))?;
+    let git_dir = Path::new(&git_dir).canonicalize().map_err(|error| failed(&action, &error))?;
     let git_dir = Url::from_file_path(&git_dir).map_or_else(|()| String::new(), String::from);
     let fetch = format!("remote.{name}.skipFetchAll");
     for (key, value) in [
@@ -74,9 +64,7 @@ pub(super) fn run(arguments: &RemoteArguments, global: &GlobalArguments) -> Comm
     Output::new(global.format).result(&result, |_| {
         let workspace = &global.workspace;
         let before = known.map(|known| {
-            format!(
-                "\nThis replaced the remote's address. To restore it: git remote set-url {name} '{known}'"
-            )
+            format!("\nThis replaced the remote's address. To restore it: git remote set-url {name} '{known}'")
         });
         format!(
             "`git push {name} {branch}` deploys `{application}` to workspace `{workspace}`.{}",
@@ -86,17 +74,8 @@ pub(super) fn run(arguments: &RemoteArguments, global: &GlobalArguments) -> Comm
 }
 
 /// The address of the remote: the command that receives a push.
-fn address(
-    arguments: &RemoteArguments,
-    global: &GlobalArguments,
-    action: &str,
-) -> CommandResult<String> {
-    let RemoteArguments {
-        application,
-        branch,
-        folder,
-        ..
-    } = arguments;
+fn address(arguments: &RemoteArguments, global: &GlobalArguments, action: &str) -> CommandResult<String> {
+    let RemoteArguments { application, branch, folder, .. } = arguments;
     let program = std::env::current_exe().map_err(|error| failed(action, &error))?;
     let mut words = vec![
         program.to_string_lossy().into_owned(),
@@ -107,16 +86,8 @@ fn address(
         "--workspace".to_owned(),
         global.workspace.to_string(),
     ];
-    for (flag, value) in [
-        ("--branch", branch),
-        ("--dir", &folder.dir),
-        ("--manifest", &folder.manifest),
-    ] {
-        words.extend(
-            value
-                .iter()
-                .flat_map(|value| [flag.to_owned(), value.clone()]),
-        );
+    for (flag, value) in [("--branch", branch), ("--dir", &folder.dir), ("--manifest", &folder.manifest)] {
+        words.extend(value.iter().flat_map(|value| [flag.to_owned(), value.clone()]));
     }
     // The remote keeps pushing to this cluster, even after a login to another one.
     if let Some(url) = &global.url {
@@ -131,8 +102,5 @@ fn address(
         SERVICE => SERVICE.to_owned(),
         word => word.replace('%', "%%").replace(' ', "% "),
     });
-    Ok(format!(
-        "{TRANSPORT}{}",
-        escaped.collect::<Vec<_>>().join(" ")
-    ))
+    Ok(format!("{TRANSPORT}{}", escaped.collect::<Vec<_>>().join(" ")))
 }

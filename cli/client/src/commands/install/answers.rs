@@ -35,33 +35,16 @@ impl Answers {
         before: Option<&ApplicationView>,
         given: &[(String, String)],
     ) -> CommandResult<Self> {
-        let Installation {
-            connection,
-            entry,
-            action,
-            ..
-        } = *installation;
+        let Installation { connection, entry, action, .. } = *installation;
         let questions = &entry.recipe.questions;
-        let mut given: BTreeMap<&str, &str> = given
-            .iter()
-            .map(|(name, answer)| (&**name, &**answer))
-            .collect();
-        if let Some(name) = given
-            .keys()
-            .find(|name| questions.iter().all(|one| one.name != **name))
-        {
+        let mut given: BTreeMap<&str, &str> = given.iter().map(|(name, answer)| (&**name, &**answer)).collect();
+        if let Some(name) = given.keys().find(|name| questions.iter().all(|one| one.name != **name)) {
             let names: Vec<&str> = questions.iter().map(|one| one.name.as_str()).collect();
             let reason = format!("the recipe has no question `{name:.40}`");
-            return Err(CommandError::usage(action, reason)
-                .next(format!("its questions are: {}", names.join(" "))));
+            return Err(CommandError::usage(action, reason).next(format!("its questions are: {}", names.join(" "))));
         }
         let known = match before {
-            Some(view) => {
-                connection
-                    .client
-                    .get(&LIST, view.id, &SettingFilter::default())
-                    .await
-            }
+            Some(view) => connection.client.get(&LIST, view.id, &SettingFilter::default()).await,
             None => Ok(Vec::new()),
         };
         let known = known.map_err(connection.failed(action))?;
@@ -73,22 +56,17 @@ impl Answers {
                 (None, Some(_)) if question.is_password => {
                     answers.earlier_passwords.push(name.to_owned());
                 }
-                (None, Some(setting)) => answers
-                    .visible
-                    .extend(setting.value.clone().map(|value| (name.to_owned(), value))),
+                (None, Some(setting)) => {
+                    answers.visible.extend(setting.value.clone().map(|value| (name.to_owned(), value)))
+                }
                 (Some(given), _) if question.is_password && given != "-" => {
-                    let reason =
-                        "every user of this machine can read a password among the arguments";
-                    return Err(CommandError::usage(action, reason).next(format!(
-                        "use `--set {name}=-`, and give it on standard input"
-                    )));
+                    let reason = "every user of this machine can read a password among the arguments";
+                    return Err(CommandError::usage(action, reason)
+                        .next(format!("use `--set {name}=-`, and give it on standard input")));
                 }
                 (given, _) => {
-                    let answer = read(question, given)
-                        .map_err(|error| CommandError::file(action, &error))?;
-                    missing.extend(
-                        (!answers.add(question, answer)).then(|| format!("--set {name}=ANSWER")),
-                    );
+                    let answer = read(question, given).map_err(|error| CommandError::file(action, &error))?;
+                    missing.extend((!answers.add(question, answer)).then(|| format!("--set {name}=ANSWER")));
                 }
             }
         }
@@ -96,8 +74,7 @@ impl Answers {
             return Ok(answers);
         }
         let reason = "a question has no answer, and standard input is not a terminal or the answer was empty";
-        Err(CommandError::new(code::VARIABLES_MISSING, action, reason)
-            .next(format!("add {}", missing.join(" "))))
+        Err(CommandError::new(code::VARIABLES_MISSING, action, reason).next(format!("add {}", missing.join(" "))))
     }
 
     /// Adds an answer, or else the default or a new password. Returns false if there is none.
@@ -105,15 +82,13 @@ impl Answers {
         let name = question.name.clone();
         let answer = answer.or_else(|| question.default.clone()).or_else(|| {
             let password = question.is_password.then(new_password)??;
-            self.generated
-                .insert(name.clone(), Secret::new(password.clone()));
+            self.generated.insert(name.clone(), Secret::new(password.clone()));
             Some(password)
         });
         let Some((answer, setting)) = answer.zip(name.parse().ok()) else {
             return false;
         };
-        self.visible
-            .extend((!question.is_password).then(|| (name, answer.clone())));
+        self.visible.extend((!question.is_password).then(|| (name, answer.clone())));
         self.changes.push(SettingChange {
             name: setting,
             instance_type: None,
@@ -146,15 +121,7 @@ fn read(question: &RecipeQuestion, given: Option<&str>) -> io::Result<Option<Str
 
 /// A password with both cases and a digit, which many programs demand.
 fn new_password() -> Option<String> {
-    let classes = [
-        char::is_ascii_uppercase,
-        char::is_ascii_lowercase,
-        char::is_ascii_digit,
-    ];
+    let classes = [char::is_ascii_uppercase, char::is_ascii_lowercase, char::is_ascii_digit];
     let mut candidates = std::iter::from_fn(|| PASSWORD.generate(host::random_below));
-    candidates.find(|text| {
-        classes
-            .iter()
-            .all(|is_in| text.chars().any(|one| is_in(&one)))
-    })
+    candidates.find(|text| classes.iter().all(|is_in| text.chars().any(|one| is_in(&one))))
 }

@@ -51,18 +51,9 @@ pub(super) struct Catalog(Vec<Entry>);
 
 impl Catalog {
     pub(super) fn open(arguments: &CatalogArguments) -> CommandResult<Self> {
-        let mut entries = arguments
-            .catalog
-            .as_deref()
-            .map(read)
-            .transpose()?
-            .unwrap_or_default();
+        let mut entries = arguments.catalog.as_deref().map(read).transpose()?.unwrap_or_default();
         entries.extend(BUILT_IN.iter().filter_map(|text| {
-            Some(Entry {
-                recipe: manifest::parse(text).ok()?.recipe?,
-                text: (*text).to_owned(),
-                origins: Vec::new(),
-            })
+            Some(Entry { recipe: manifest::parse(text).ok()?.recipe?, text: (*text).to_owned(), origins: Vec::new() })
         }));
         entries.sort_by_key(|entry| entry.recipe.id.name.to_string());
         entries.dedup_by_key(|entry| entry.recipe.id.name.clone());
@@ -74,20 +65,12 @@ impl Catalog {
     }
 
     pub(super) fn find(&self, name: &str) -> CommandResult<&Entry> {
-        let found = self
-            .entries()
-            .find(|entry| entry.recipe.id.name.is_same(name));
+        let found = self.entries().find(|entry| entry.recipe.id.name.is_same(name));
         found.ok_or_else(|| {
             let names = self.entries().map(|entry| entry.recipe.id.name.as_str());
             let similar = nearest(name, names).map(|name| format!("try `{name}`; "));
-            CommandError::usage(
-                "find the recipe",
-                format!("there is no recipe `{name:.60}`"),
-            )
-            .next(format!(
-                "{}`pm install` lists them",
-                similar.unwrap_or_default()
-            ))
+            CommandError::usage("find the recipe", format!("there is no recipe `{name:.60}`"))
+                .next(format!("{}`pm install` lists them", similar.unwrap_or_default()))
         })
     }
 }
@@ -110,23 +93,14 @@ impl Entry {
 /// Fetches a catalog, and reads its recipes.
 fn read(location: &Path) -> CommandResult<Vec<Entry>> {
     if session::is_active() && !location.to_string_lossy().starts_with("https://") {
-        return Err(CommandError::usage(
-            ACTION,
-            "over SSH, a catalog must be the https:// URL of a repository",
-        ));
+        return Err(CommandError::usage(ACTION, "over SSH, a catalog must be the https:// URL of a repository"));
     }
     let source = Source::open(location, None, None)?;
-    let failed =
-        |error| CommandError::file(format!("{ACTION} {}", source.directory.display()), &error);
+    let failed = |error| CommandError::file(format!("{ACTION} {}", source.directory.display()), &error);
     let top = source.directory.canonicalize().map_err(failed)?;
-    let project = Project {
-        directory: &source.directory,
-        named: location,
-    };
+    let project = Project { directory: &source.directory, named: location };
     let origins: Vec<Origin> = project.origins().collect();
-    let directories = DIRECTORIES
-        .iter()
-        .filter_map(|name| fs::read_dir(top.join(name)).ok());
+    let directories = DIRECTORIES.iter().filter_map(|name| fs::read_dir(top.join(name)).ok());
     let mut entries = Vec::new();
     for file in directories.flatten() {
         // The files may be from strangers, so links must not lead outside.
@@ -150,21 +124,12 @@ fn read(location: &Path) -> CommandResult<Vec<Entry>> {
 
 /// True for a YAML file with a line that begins the section `recipe`, even if it has faults.
 fn is_recipe(path: &Path) -> bool {
-    let is_yaml = path.extension().is_some_and(|end| {
-        ["yml", "yaml"]
-            .iter()
-            .any(|one| end.eq_ignore_ascii_case(one))
-    });
-    let is_small = fs::metadata(path)
-        .is_ok_and(|one| one.is_file() && one.len() <= manifest::MANIFEST_MAX_BYTES as u64);
-    let bytes = if is_yaml && is_small {
-        fs::read(path).unwrap_or_default()
-    } else {
-        Vec::new()
-    };
+    let is_yaml = path.extension().is_some_and(|end| ["yml", "yaml"].iter().any(|one| end.eq_ignore_ascii_case(one)));
+    let is_small =
+        fs::metadata(path).is_ok_and(|one| one.is_file() && one.len() <= manifest::MANIFEST_MAX_BYTES as u64);
+    let bytes = if is_yaml && is_small { fs::read(path).unwrap_or_default() } else { Vec::new() };
     let text = common::text::decode(&bytes).unwrap_or_else(|fault| fault.readable);
-    text.split(['\n', '\r'])
-        .any(|line| line.starts_with("recipe:"))
+    text.split(['\n', '\r']).any(|line| line.starts_with("recipe:"))
 }
 
 #[cfg(test)]
@@ -185,8 +150,7 @@ mod tests {
     #[test]
     fn every_built_in_recipe_is_valid_and_backs_up_before_an_update() {
         for text in BUILT_IN {
-            let checked =
-                manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
+            let checked = manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
 
             assert_eq!(checked.notices, [], "{text}");
             assert_eq!(checked.recipe.unwrap().id.name, checked.spec.application);

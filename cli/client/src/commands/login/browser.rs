@@ -52,16 +52,12 @@ pub(super) async fn log_in(
 ) -> Result<LogInProof, ProviderError> {
     let issuer = provider.issuer.as_deref();
     let issuer = issuer.ok_or_else(|| {
-        ProviderError(
-            "the cluster has no provider: log in with a password and --user NAME".to_owned(),
-        )
+        ProviderError("the cluster has no provider: log in with a password and --user NAME".to_owned())
     })?;
     let http = Http::new(issuer)?;
     let metadata = http.discover(issuer).await?;
     match browser {
-        BrowserLocation::Here => {
-            with_browser(&http, metadata, provider.client.clone(), login).await
-        }
+        BrowserLocation::Here => with_browser(&http, metadata, provider.client.clone(), login).await,
         BrowserLocation::Elsewhere => {
             let client = ClientId::new(provider.client.clone());
             proof(&with_device(&http, metadata, client).await?)
@@ -77,15 +73,9 @@ async fn with_browser(
 ) -> Result<LogInProof, ProviderError> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, PORT));
     let listener = TcpListener::bind(address).await.map_err(|error| {
-        ProviderError(format!(
-            "the browser must return to port {PORT}, which is not available: {error}"
-        ))
+        ProviderError(format!("the browser must return to port {PORT}, which is not available: {error}"))
     })?;
-    let request = Login {
-        metadata,
-        client,
-        redirect_uri: format!("http://{address}/"),
-    };
+    let request = Login { metadata, client, redirect_uri: format!("http://{address}/") };
     let started = request.clone().begin(login)?;
     print_line(&format!("log in with the browser: {}", started.url))?;
     open(&started.url);
@@ -133,10 +123,7 @@ async fn await_redirect(listener: &TcpListener, state: &str) -> Result<String, P
 
 type LoginOutcome = Option<Result<String, ProviderError>>;
 
-fn page(
-    found: LoginOutcome,
-    sender: &mpsc::Sender<Result<String, ProviderError>>,
-) -> Response<Full<Bytes>> {
+fn page(found: LoginOutcome, sender: &mpsc::Sender<Result<String, ProviderError>>) -> Response<Full<Bytes>> {
     let (status, text) = match &found {
         Some(Ok(_)) => (200, SUCCESS_PAGE),
         Some(Err(_)) => (400, FAILURE_PAGE),
@@ -149,9 +136,7 @@ fn page(
     let mut response = Response::new(Full::new(Bytes::from_static(text.as_bytes())));
     *response.status_mut() = hyper::StatusCode::from_u16(status).unwrap_or_default();
     let kind = hyper::header::HeaderValue::from_static("text/html; charset=utf-8");
-    response
-        .headers_mut()
-        .insert(hyper::header::CONTENT_TYPE, kind);
+    response.headers_mut().insert(hyper::header::CONTENT_TYPE, kind);
     response
 }
 
@@ -160,9 +145,7 @@ fn code(query: &str, state: &str) -> LoginOutcome {
     let url = openidconnect::url::Url::parse(&format!("http://localhost/?{query}")).ok()?;
     let value = |wanted: &str| {
         let mut pairs = url.query_pairs();
-        pairs
-            .find(|(name, _)| name == wanted)
-            .map(|(_, value)| value.into_owned())
+        pairs.find(|(name, _)| name == wanted).map(|(_, value)| value.into_owned())
     };
     if value("state")? != state {
         return None;
@@ -172,40 +155,23 @@ fn code(query: &str, state: &str) -> LoginOutcome {
     }
     let reason = value("error_description").or_else(|| value("error"));
     let reason = reason.unwrap_or_else(|| "it gave no reason".to_owned());
-    Some(Err(ProviderError(format!(
-        "the provider refused the login: {reason}"
-    ))))
+    Some(Err(ProviderError(format!("the provider refused the login: {reason}"))))
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the provider sets the polling interval"
-)]
-async fn with_device(
-    http: &Http,
-    metadata: Metadata,
-    client: ClientId,
-) -> Result<CoreTokenResponse, ProviderError> {
+#[expect(clippy::disallowed_methods, reason = "the provider sets the polling interval")]
+async fn with_device(http: &Http, metadata: Metadata, client: ClientId) -> Result<CoreTokenResponse, ProviderError> {
     let endpoint = metadata.additional_metadata();
-    let endpoint = endpoint
-        .device_authorization_endpoint
-        .clone()
-        .ok_or_else(|| {
-            ProviderError(
-                "the provider does not support machines without a browser (no device flow)"
-                    .to_owned(),
-            )
-        })?;
+    let endpoint = endpoint.device_authorization_endpoint.clone().ok_or_else(|| {
+        ProviderError("the provider does not support machines without a browser (no device flow)".to_owned())
+    })?;
     let scopes = scopes(&metadata);
-    let client = CoreClient::from_provider_metadata(metadata, client, None)
-        .set_device_authorization_url(endpoint);
+    let client = CoreClient::from_provider_metadata(metadata, client, None).set_device_authorization_url(endpoint);
     let request = client.exchange_device_code().add_scopes(scopes);
     let details: Result<CoreDeviceAuthorizationResponse, _> = request.request_async(http).await;
     let details = details.map_err(|error| ProviderError::of(&error))?;
-    let url = details.verification_uri_complete().map_or_else(
-        || details.verification_uri().to_string(),
-        |url| url.secret().clone(),
-    );
+    let url = details
+        .verification_uri_complete()
+        .map_or_else(|| details.verification_uri().to_string(), |url| url.secret().clone());
     print_line(&format!(
         "log in with the browser of any device: {url}\nand check that it shows this code: {}",
         details.user_code().secret()

@@ -21,9 +21,7 @@ pub struct Secrets {
 impl Secrets {
     /// Prepares the prompts for an action, which errors name.
     pub fn new(action: &str) -> Self {
-        Self {
-            action: action.to_owned(),
-        }
+        Self { action: action.to_owned() }
     }
 
     /// Reads one secret.
@@ -78,9 +76,7 @@ impl Secrets {
     pub(crate) fn ask_new_if_any(&mut self, label: &str) -> CommandResult<Option<Secret>> {
         let typed = rpassword::prompt_password(format!("{label}: "));
         let typed = typed.map_err(|error| CommandError::file(&self.action, &error))?;
-        (!typed.is_empty())
-            .then(|| self.confirm(Secret::new(typed)))
-            .transpose()
+        (!typed.is_empty()).then(|| self.confirm(Secret::new(typed))).transpose()
     }
 
     fn confirm(&mut self, first: Secret) -> CommandResult<Secret> {
@@ -152,9 +148,6 @@ mod tests {
     fn key_keeps_its_last_line_break_and_a_single_line_does_not() {
         let texts = ["word\n", "word\r\n", "word", "one\ntwo\n", "one\ntwo"];
 
-        assert_eq!(
-            texts.map(without_line_ending),
-            ["word", "word", "word", "one\ntwo\n", "one\ntwo"]
-        );
+        assert_eq!(texts.map(without_line_ending), ["word", "word", "word", "one\ntwo\n", "one\ntwo"]);
     }
 }

@@ -32,15 +32,8 @@ pub(super) enum LoginMethod {
 }
 
 /// The default way to log in to this cluster.
-pub(super) async fn default_method(
-    target: &LoginTarget<'_>,
-    logins: &Logins,
-) -> CommandResult<LoginMethod> {
-    let response = target
-        .connect("")?
-        .client
-        .get(&PROVIDER, (), &NoQuery {})
-        .await;
+pub(super) async fn default_method(target: &LoginTarget<'_>, logins: &Logins) -> CommandResult<LoginMethod> {
+    let response = target.connect("")?.client.get(&PROVIDER, (), &NoQuery {}).await;
     let has_provider = match response {
         Ok(provider) => provider.issuer.is_some(),
         // Clusters of an earlier release only support tokens.
@@ -80,15 +73,9 @@ pub(super) async fn log_in(
         },
         LoginMethod::Ask => {
             let name: Result<UserName, _> = secrets.name("Name")?.parse();
-            let name = name.map_err(|error| {
-                CommandError::new(code::NOT_LOGGED_IN, &target.action, error.to_string())
-            })?;
-            LogInProof::Password {
-                name,
-                password: secrets.ask("Password")?,
-                code: None,
-                new_password: None,
-            }
+            let name =
+                name.map_err(|error| CommandError::new(code::NOT_LOGGED_IN, &target.action, error.to_string()))?;
+            LogInProof::Password { name, password: secrets.ask("Password")?, code: None, new_password: None }
         }
         LoginMethod::Invitation => LogInProof::Invitation {
             invitation: secrets.ask("Invitation")?,

@@ -46,9 +46,7 @@ pub(super) async fn run(
     let past = print_history(screen, arguments, &view).await?.into_iter();
     let mut follower = LogFollower {
         screen,
-        readers: past
-            .map(|reader| (reader.source.instance, reader))
-            .collect(),
+        readers: past.map(|reader| (reader.source.instance, reader)).collect(),
         active: BTreeSet::new(),
         wanted: arguments.grep.as_deref().map(str::to_lowercase),
     };
@@ -61,23 +59,12 @@ pub(super) async fn run(
         let sources = sources(&view, arguments);
         let live = sources.iter().filter(|source| !source.is_gone);
         listed.send_replace(live.map(|source| source.instance).collect());
-        for source in sources
-            .into_iter()
-            .filter(|source| started.insert(source.instance))
-        {
+        for source in sources.into_iter().filter(|source| started.insert(source.instance)) {
             let instance = source.instance;
             // Logs of instances that start later are read from the beginning.
             let new = || LogReader::new(source, LogPosition::After(0));
-            let position = follower
-                .readers
-                .entry(instance)
-                .or_insert_with(new)
-                .position;
-            let (client, chunks, listed) = (
-                connection.client.clone(),
-                sender.clone(),
-                listed.subscribe(),
-            );
+            let position = follower.readers.entry(instance).or_insert_with(new).position;
+            let (client, chunks, listed) = (connection.client.clone(), sender.clone(), listed.subscribe());
             tasks.spawn(async move {
                 read(client, instance, position, &chunks, &listed).await;
                 // The receiver is only dropped when the whole command ends.
@@ -126,10 +113,7 @@ async fn print_history(
     let mut readers: Vec<_> = started.buffered(CONCURRENT_READS).collect().await;
     screen.prefixed = readers.len() > 1;
     if arguments.is_search() {
-        let ends: BTreeMap<_, _> = readers
-            .iter()
-            .map(|one| (Some(one.source.instance), one.position))
-            .collect();
+        let ends: BTreeMap<_, _> = readers.iter().map(|one| (Some(one.source.instance), one.position)).collect();
         let is_past = |line: &LogLine| match ends.get(&line.instance) {
             Some(LogPosition::After(end)) => line.offset < Some(*end),
             Some(LogPosition::LastLines(_)) | None => true,
@@ -159,11 +143,7 @@ impl LogFollower<'_, '_> {
         }
         for line in reader.ready.drain(..) {
             let text = || String::from_utf8_lossy(&line.bytes).to_lowercase();
-            if self
-                .wanted
-                .as_ref()
-                .is_none_or(|wanted| text().contains(wanted))
-            {
+            if self.wanted.as_ref().is_none_or(|wanted| text().contains(wanted)) {
                 self.screen.print(&reader.source, &line)?;
             }
         }

@@ -4,15 +4,7 @@ use common::time::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::{Span, ToSpan as _, Zoned};
 
-const WEEKDAYS: [&str; 7] = [
-    "monday",
-    "tuesday",
-    "wednesday",
-    "thursday",
-    "friday",
-    "saturday",
-    "sunday",
-];
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// A time as it was typed, before it is placed in the calendar.
 enum TypedTime {
@@ -63,9 +55,7 @@ fn end(text: &str, since: Option<&Zoned>, now: &Zoned) -> Option<Zoned> {
         (TypedTime::Exact(time), _) => Some(time),
         (TypedTime::Day(day), _) => at(day.tomorrow().ok()?, Time::midnight(), now),
         (TypedTime::TimeOfDay(time), None) => at(now.date(), time, now),
-        (TypedTime::TimeOfDay(time), Some(since)) if time > since.time() => {
-            at(since.date(), time, now)
-        }
+        (TypedTime::TimeOfDay(time), Some(since)) if time > since.time() => at(since.date(), time, now),
         (TypedTime::TimeOfDay(time), Some(since)) => at(since.date().tomorrow().ok()?, time, now),
     }
 }
@@ -89,8 +79,7 @@ fn read(text: &str, now: &Zoned) -> Option<TypedTime> {
         return Some(TypedTime::Day(day));
     }
     let with_time = text.rsplit_once([' ', 't']);
-    let with_time =
-        with_time.and_then(|(first, last)| day(first.trim(), now.date()).zip(time_of_day(last)));
+    let with_time = with_time.and_then(|(first, last)| day(first.trim(), now.date()).zip(time_of_day(last)));
     if let Some((day, time)) = with_time {
         return at(day, time, now).map(TypedTime::Exact);
     }
@@ -108,15 +97,12 @@ fn time_of_day(text: &str) -> Option<Time> {
 /// A date, or the last day with this name. `last` excludes today.
 fn day(text: &str, today: Date) -> Option<Date> {
     let name = text.strip_prefix("last ").unwrap_or(text);
-    let weekday = WEEKDAYS
-        .iter()
-        .position(|day| name.len() >= 3 && day.starts_with(name));
+    let weekday = WEEKDAYS.iter().position(|day| name.len() >= 3 && day.starts_with(name));
     let days_back = match (text, weekday) {
         ("today", _) => 0,
         ("yesterday", _) => 1,
         (_, Some(weekday)) => {
-            let days_back =
-                i64::from(today.weekday().to_monday_zero_offset()) - i64::try_from(weekday).ok()?;
+            let days_back = i64::from(today.weekday().to_monday_zero_offset()) - i64::try_from(weekday).ok()?;
             match days_back.rem_euclid(7) {
                 0 if name != text => 7,
                 days_back => days_back,
@@ -141,12 +127,7 @@ mod tests {
         let [since, until] = [since, until].map(|text| Some(text).filter(|text| !text.is_empty()));
         let (since, until) = parse(since, until, &now())?;
         let [since, until] = [since, until].map(|time| time.map(|time| time.to_string()));
-        Ok(format!(
-            "{} {}",
-            since.unwrap_or_default(),
-            until.unwrap_or_default()
-        )
-        .replace("2026-12-", ""))
+        Ok(format!("{} {}", since.unwrap_or_default(), until.unwrap_or_default()).replace("2026-12-", ""))
     }
 
     #[test]
@@ -160,32 +141,17 @@ mod tests {
             ("2h", "10 minutes ago", "25T12:00:00Z 25T13:50:00Z"),
             ("3d", "", "22T14:00:00Z "),
             ("", "14:00", " 25T13:00:00Z"),
-            (
-                "2026-12-22",
-                "2026-12-22T14:05",
-                "21T23:00:00Z 22T13:05:00Z",
-            ),
-            (
-                "2026-12-22 14:05:30.120",
-                "2026-12-22T15:00:00Z",
-                "22T13:05:30.12Z 22T15:00:00Z",
-            ),
+            ("2026-12-22", "2026-12-22T14:05", "21T23:00:00Z 22T13:05:00Z"),
+            ("2026-12-22 14:05:30.120", "2026-12-22T15:00:00Z", "22T13:05:30.12Z 22T15:00:00Z"),
         ] {
-            assert_eq!(
-                period(since, until).as_deref(),
-                Ok(expected),
-                "{since} to {until}"
-            );
+            assert_eq!(period(since, until).as_deref(), Ok(expected), "{since} to {until}");
         }
     }
 
     #[test]
     fn nonsense_and_reversed_periods_are_refused() {
         for text in ["14", "25:00", "tuesday noon", "t", "2026-02-30"] {
-            assert!(
-                period(text, "").unwrap_err().contains("is not a time"),
-                "{text}"
-            );
+            assert!(period(text, "").unwrap_err().contains("is not a time"), "{text}");
         }
         assert!(period("1h", "2h").unwrap_err().contains("is not after"));
     }

@@ -43,19 +43,14 @@ impl LogReader {
         self.position = LogPosition::After(chunk.next_offset);
         self.has_output |= !chunk.bytes.is_empty();
         self.is_done = chunk.bytes.is_empty() || chunk.is_end;
-        let lines = self
-            .splitter
-            .push(&chunk.bytes, chunk.next_offset, &chunk.times);
+        let lines = self.splitter.push(&chunk.bytes, chunk.next_offset, &chunk.times);
         self.ready.extend(lines);
     }
 
     /// Reads until a line is ready, or the log is at its end.
     async fn fill(&mut self, client: &Client) {
         while self.ready.is_empty() && !self.is_done {
-            match client
-                .instance_log(self.source.instance, self.position, false)
-                .await
-            {
+            match client.instance_log(self.source.instance, self.position, false).await {
                 Ok(chunk) => self.push(&chunk),
                 Err(error) => (self.failure, self.is_done) = (Some(error), true),
             }
@@ -75,18 +70,12 @@ pub(super) fn take_oldest(readers: &mut [LogReader]) -> Option<(&mut LogReader, 
 }
 
 /// Prints the last lines of each instance. If one log cannot be read, the others are still printed.
-pub(super) async fn print_all(
-    screen: &mut Screen<'_>,
-    sources: Vec<Source>,
-    lines: u32,
-) -> CommandResult {
+pub(super) async fn print_all(screen: &mut Screen<'_>, sources: Vec<Source>, lines: u32) -> CommandResult {
     let connection = screen.connection;
     screen.prefixed = sources.len() > 1;
     let reader = |source| LogReader::new(source, LogPosition::LastLines(lines));
     let mut readers: Vec<_> = sources.into_iter().map(reader).collect();
-    stream::iter(&mut readers)
-        .for_each_concurrent(CONCURRENT_READS, |reader| reader.fill(&connection.client))
-        .await;
+    stream::iter(&mut readers).for_each_concurrent(CONCURRENT_READS, |reader| reader.fill(&connection.client)).await;
     while let Some((reader, line)) = take_oldest(&mut readers) {
         screen.print(&reader.source, &line)?;
         reader.fill(&connection.client).await;
@@ -96,13 +85,7 @@ pub(super) async fn print_all(
     }
     screen.flush()?;
     let (count, mut unreadable) = (readers.len(), Vec::new());
-    for LogReader {
-        source,
-        has_output,
-        failure,
-        ..
-    } in readers
-    {
+    for LogReader { source, has_output, failure, .. } in readers {
         let action = format!("read the log of instance {}", source.instance);
         match failure {
             Some(error) if error.is_unreachable() => return Err(connection.failed(action)(error)),
@@ -120,10 +103,7 @@ pub(super) async fn print_all(
         return Err(first.clone());
     }
     for error in unreadable {
-        write_stderr(&format!(
-            "note: could not {}: {}",
-            error.action, error.reason
-        ));
+        write_stderr(&format!("note: could not {}: {}", error.action, error.reason));
     }
     Ok(())
 }

@@ -48,18 +48,9 @@ impl<'a> Screen<'a> {
         let time_format = if arguments.timestamps {
             Some("%Y-%m-%dT%H:%M:%S%.3f%:z ")
         } else {
-            std::io::stdout()
-                .is_terminal()
-                .then_some("%Y-%m-%d %H:%M:%S%.3f ")
+            std::io::stdout().is_terminal().then_some("%Y-%m-%d %H:%M:%S%.3f ")
         };
-        Self {
-            connection,
-            prefixed: false,
-            time_format,
-            zone: TimeZone::system(),
-            open: None,
-            buffer: Vec::new(),
-        }
+        Self { connection, prefixed: false, time_format, zone: TimeZone::system(), open: None, buffer: Vec::new() }
     }
 
     /// Prints output of an instance. It may lack the end of its line, which the next output continues.
@@ -75,9 +66,7 @@ impl<'a> Screen<'a> {
             });
         }
         if self.open != Some(source.instance) {
-            self.begin_line(line.time, || {
-                format!("{}.{}", source.instance_type, source.instance)
-            });
+            self.begin_line(line.time, || format!("{}.{}", source.instance_type, source.instance));
         }
         self.buffer.extend_from_slice(&line.bytes);
         self.open = (!line.bytes.ends_with(b"\n")).then_some(source.instance);
@@ -116,8 +105,7 @@ impl<'a> Screen<'a> {
         if let Some((format, time)) = self.time_format.zip(time) {
             let exact = jiff::Timestamp::from_millisecond(time.0.cast_signed());
             let local = exact.unwrap_or_default().to_zoned(self.zone.clone());
-            self.buffer
-                .extend(local.strftime(format).to_string().bytes());
+            self.buffer.extend(local.strftime(format).to_string().bytes());
         }
         if self.prefixed {
             self.buffer.extend(source().bytes().chain(*b" | "));

@@ -27,8 +27,8 @@ const CLOCK_DIFFERENCE: Span = Span::seconds(60);
 /// The search that the arguments describe.
 pub(super) fn build_search(arguments: &LogsArguments) -> CommandResult<LogSearch> {
     let (since, until) = (arguments.since.as_deref(), arguments.until.as_deref());
-    let (since, until) = period::parse(since, until, &Zoned::now())
-        .map_err(|reason| CommandError::usage("search the logs", reason))?;
+    let (since, until) =
+        period::parse(since, until, &Zoned::now()).map_err(|reason| CommandError::usage("search the logs", reason))?;
     let is_filtered = until.is_some() || arguments.grep.is_some() || arguments.request.is_some();
     let is_unlimited = since.is_some() || (is_filtered && !arguments.follow);
     Ok(LogSearch {
@@ -37,9 +37,7 @@ pub(super) fn build_search(arguments: &LogsArguments) -> CommandResult<LogSearch
         grep: arguments.grep.clone(),
         instance_type: arguments.instance_type.clone(),
         instance: arguments.instance,
-        tail: arguments
-            .lines
-            .or_else(|| (!is_unlimited).then_some(LINES_SHOWN)),
+        tail: arguments.lines.or_else(|| (!is_unlimited).then_some(LINES_SHOWN)),
         requests: arguments.requests,
         request: arguments.request.as_ref().map(|id| id.trim().to_owned()),
     })
@@ -75,13 +73,7 @@ pub(super) async fn print(
     search: &LogSearch,
     is_shown: impl FnMut(&LogLine) -> bool,
 ) -> CommandResult {
-    print_once(
-        screen,
-        ApplicationSearch { view, search },
-        &mut BTreeSet::new(),
-        is_shown,
-    )
-    .await
+    print_once(screen, ApplicationSearch { view, search }, &mut BTreeSet::new(), is_shown).await
 }
 
 /// A search in the logs of one application.
@@ -98,10 +90,7 @@ async fn print_once(
     warned: &mut BTreeSet<String>,
     mut is_shown: impl FnMut(&LogLine) -> bool,
 ) -> CommandResult {
-    let (connection, action) = (
-        screen.connection,
-        format!("search the logs of `{}`", view.name),
-    );
+    let (connection, action) = (screen.connection, format!("search the logs of `{}`", view.name));
     screen.prefixed = search.instance.is_none() && !search.requests;
     let entries = connection.client.search_logs(view.id, search).await;
     let mut entries = entries.map_err(connection.failed(&action))?;
@@ -120,14 +109,8 @@ async fn print_once(
             }
             Some(Ok(_)) => {}
             Some(Err(_)) => {
-                let error = CommandError::new(
-                    code::UNREACHABLE,
-                    action,
-                    "the connection to the pacemaker broke off",
-                );
-                return Err(
-                    error.next("repeat the search; `--since` continues at the last line's time")
-                );
+                let error = CommandError::new(code::UNREACHABLE, action, "the connection to the pacemaker broke off");
+                return Err(error.next("repeat the search; `--since` continues at the last line's time"));
             }
             None => return screen.flush(),
         }
@@ -159,17 +142,7 @@ pub(super) async fn follow_requests(
             }
             shown.insert((line.time, line.line.clone()))
         };
-        match print_once(
-            screen,
-            ApplicationSearch {
-                view,
-                search: &search,
-            },
-            &mut warned,
-            is_new,
-        )
-        .await
-        {
+        match print_once(screen, ApplicationSearch { view, search: &search }, &mut warned, is_new).await {
             Err(error) if error.code == code::UNREACHABLE => continue,
             printed => printed?,
         }
@@ -178,10 +151,7 @@ pub(super) async fn follow_requests(
         }
         let newest = shown.last().map(|(time, _)| *time).unwrap_or_default();
         let newest = newest.max(started.before(CLOCK_DIFFERENCE));
-        search.since = search
-            .since
-            .max(floor)
-            .max(Some(newest.before(REQUESTS_OVERLAP)));
+        search.since = search.since.max(floor).max(Some(newest.before(REQUESTS_OVERLAP)));
     }
     Ok(())
 }

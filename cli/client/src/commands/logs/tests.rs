@@ -129,13 +129,8 @@ fn current_instances_are_shown_and_their_predecessors_are_not() {
 #[test]
 fn type_that_is_scaled_to_zero_shows_its_last_instances() {
     let mut view = application(Some(2), vec![version(2, VersionState::Running, &[])]);
-    view.gone = vec![
-        gone_instance(1, 1),
-        gone_instance(3, 2),
-        gone_instance(4, 2),
-        gone_instance(5, 2),
-        gone_instance(6, 2),
-    ];
+    view.gone =
+        vec![gone_instance(1, 1), gone_instance(3, 2), gone_instance(4, 2), gone_instance(5, 2), gone_instance(6, 2)];
 
     assert_eq!(shown(&view, None), [4, 5, 6]);
     assert_eq!(view.last_gone(1), [&gone_instance(6, 2)]);

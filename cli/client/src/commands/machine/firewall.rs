@@ -29,38 +29,26 @@ impl Firewall {
         let output_of = |program, arguments: &[&str]| {
             let output = Command::new(program).args(arguments).output().ok();
             let output = output.filter(|output| output.status.success());
-            String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default())
-                .into_owned()
+            String::from_utf8_lossy(&output.map(|output| output.stdout).unwrap_or_default()).into_owned()
         };
         if output_of("ufw", &["status"]).contains("Status: active") {
             Self::Ufw
         } else if output_of("firewall-cmd", &["--state"]).trim() == "running" {
             Self::Firewalld
-        } else if ["DROP", "REJECT"]
-            .iter()
-            .any(|verdict| output_of("iptables", &["-S", "INPUT"]).contains(verdict))
-        {
+        } else if ["DROP", "REJECT"].iter().any(|verdict| output_of("iptables", &["-S", "INPUT"]).contains(verdict)) {
             Self::Iptables
         } else {
-            dropping_chain(&output_of("nft", &["list", "ruleset"]))
-                .map_or(Self::Elsewhere, Self::Nftables)
+            dropping_chain(&output_of("nft", &["list", "ruleset"])).map_or(Self::Elsewhere, Self::Nftables)
         }
     }
 
     /// The commands that open a range of ports, to everyone or to one address.
     pub(crate) fn how_to_open(&self, (first, last): (u16, u16), from: Option<&str>) -> String {
         let range = |dash| {
-            if first == last {
-                first.to_string()
-            } else {
-                format!("{first}{dash}{last}")
-            }
+            if first == last { first.to_string() } else { format!("{first}{dash}{last}") }
         };
         let (dashed, colon) = (range('-'), range(':'));
-        let source = |prefix: &str| {
-            from.map(|from| format!("{prefix} {from} "))
-                .unwrap_or_default()
-        };
+        let source = |prefix: &str| from.map(|from| format!("{prefix} {from} ")).unwrap_or_default();
         let is_ipv6 = from.is_some_and(|from| from.contains(':'));
         match (self, from) {
             (Self::Ufw, _) => format!("ufw allow proto tcp {}to any port {colon}", source("from")),
@@ -80,10 +68,9 @@ impl Firewall {
                 if is_ipv6 { "ip6tables" } else { "iptables" },
                 source("-s")
             ),
-            (Self::Elsewhere, _) => format!(
-                "# allow TCP {dashed} {}in the firewall of your provider or network",
-                source("from")
-            ),
+            (Self::Elsewhere, _) => {
+                format!("# allow TCP {dashed} {}in the firewall of your provider or network", source("from"))
+            }
         }
     }
 }
@@ -98,11 +85,7 @@ fn dropping_chain(rules: &str) -> Option<String> {
             (chain, is_input) = (name, false);
         }
         is_input |= line.contains("hook input") && !table.contains("paasmaker");
-        if is_input
-            && line
-                .split([' ', ';'])
-                .any(|word| word == "drop" || word == "reject")
-        {
+        if is_input && line.split([' ', ';']).any(|word| word == "drop" || word == "reject") {
             return Some(format!("{table} {chain}"));
         }
     }
@@ -113,8 +96,7 @@ fn dropping_chain(rules: &str) -> Option<String> {
 /// itself, so the way there is open.
 pub async fn find_blocked(addresses: Vec<(String, u16)>) -> Vec<(String, u16)> {
     let probes = addresses.into_iter().map(async |(host, port)| {
-        let connecting =
-            tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host.as_str(), port)));
+        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((host.as_str(), port)));
         let is_open = match connecting.await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
@@ -132,37 +114,21 @@ mod tests {
     #[test]
     fn only_an_input_chain_that_drops_packets_counts_as_a_firewall() {
         let chain = |name, hook, policy| {
-            format!(
-                "\tchain {name} {{\n\t\ttype filter hook {hook} priority filter; policy {policy};\n\t}}\n"
-            )
+            format!("\tchain {name} {{\n\t\ttype filter hook {hook} priority filter; policy {policy};\n\t}}\n")
         };
         let open = chain("forward", "forward", "drop") + &chain("early", "input", "accept");
 
-        assert_eq!(
-            dropping_chain(&format!("table inet filter {{\n{open}}}")),
-            None
-        );
-        let closed = format!(
-            "table inet filter {{\n{open}{}}}",
-            chain("input", "input", "drop")
-        );
+        assert_eq!(dropping_chain(&format!("table inet filter {{\n{open}}}")), None);
+        let closed = format!("table inet filter {{\n{open}{}}}", chain("input", "input", "drop"));
         assert_eq!(dropping_chain(&closed).unwrap(), "inet filter input");
     }
 
     #[test]
     fn ports_of_instances_are_opened_only_to_one_machine() {
-        let how_to_open =
-            |firewall: Firewall| firewall.how_to_open((20000, 23999), Some("10.0.0.2"));
+        let how_to_open = |firewall: Firewall| firewall.how_to_open((20000, 23999), Some("10.0.0.2"));
 
-        assert_eq!(
-            how_to_open(Firewall::Ufw),
-            "ufw allow proto tcp from 10.0.0.2 to any port 20000:23999"
-        );
-        assert!(
-            how_to_open(Firewall::Iptables).contains("-s 10.0.0.2 -p tcp --dport 20000:23999 ")
-        );
-        assert!(
-            how_to_open(Firewall::Firewalld).contains("address=10.0.0.2 port port=20000-23999 ")
-        );
+        assert_eq!(how_to_open(Firewall::Ufw), "ufw allow proto tcp from 10.0.0.2 to any port 20000:23999");
+        assert!(how_to_open(Firewall::Iptables).contains("-s 10.0.0.2 -p tcp --dport 20000:23999 "));
+        assert!(how_to_open(Firewall::Firewalld).contains("address=10.0.0.2 port port=20000-23999 "));
     }
 }

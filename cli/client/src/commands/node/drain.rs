@@ -56,10 +56,7 @@ pub(super) async fn review(connection: &Connection, node: NodeId, yes: bool) -> 
 /// Drains a node, and waits until it is empty unless `detach` is set.
 pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> CommandResult {
     let action = format!("drain node {node}");
-    connection
-        .change(&DRAIN, node, &(), &action)
-        .await
-        .map_err(suggest_list)?;
+    connection.change(&DRAIN, node, &(), &action).await.map_err(suggest_list)?;
     let mut seen = view(connection, node, &action).await?;
     for data in &seen.data {
         connection.inform(&describe_data(&seen, data));
@@ -97,12 +94,7 @@ pub(crate) async fn run(connection: &Connection, node: NodeId, detach: bool) -> 
 
 /// Describes the move of data off the node. It stays if no other node can take it, or if a pacemaker is too old to move it.
 fn describe_data(seen: &NodeView, data: &StoredData) -> String {
-    let StoredData {
-        workspace,
-        application,
-        service,
-        ..
-    } = data;
+    let StoredData { workspace, application, service, .. } = data;
     let fate = if seen.is_moving_data {
         "moves with its data if another node can take it; to choose the node"
     } else {
@@ -120,9 +112,7 @@ fn interruption(node: NodeId, action: &str) -> CommandError {
         format!("wait to {action}"),
         "it was interrupted; the cluster continues to drain the node",
     )
-    .next(format!(
-        "`pm node drain {node}` shows the progress, and `pm node undrain {node}` cancels it"
-    ))
+    .next(format!("`pm node drain {node}` shows the progress, and `pm node undrain {node}` cancels it"))
     .exit_code(INTERRUPTED)
 }
 
@@ -144,22 +134,12 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
         if seen.instances == 0 && !seen.is_moving_data {
             return Ok(seen);
         }
-        if seen.node.state == NodeState::Down
-            && seen.silent_for.is_none_or(|silent| silent > DEAD_AFTER)
-        {
-            return Err(CommandError::failed(
-                action,
-                "the node is down; its instances are replaced elsewhere",
-            )
-            .next(format!(
-                "`pm node remove {node}` removes it from the cluster"
-            )));
+        if seen.node.state == NodeState::Down && seen.silent_for.is_none_or(|silent| silent > DEAD_AFTER) {
+            return Err(CommandError::failed(action, "the node is down; its instances are replaced elsewhere")
+                .next(format!("`pm node remove {node}` removes it from the cluster")));
         }
         if seen.node.state == NodeState::Active {
-            return Err(CommandError::failed(
-                action,
-                "another user canceled this with `pm node undrain`",
-            ));
+            return Err(CommandError::failed(action, "another user canceled this with `pm node undrain`"));
         }
         if remaining != Some(seen.instances) {
             remaining = Some(seen.instances);
@@ -181,9 +161,5 @@ async fn follow(connection: &Connection, node: NodeId, action: &str) -> CommandR
 }
 
 fn instances(count: u64) -> String {
-    if count == 1 {
-        "1 instance".to_owned()
-    } else {
-        format!("{count} instances")
-    }
+    if count == 1 { "1 instance".to_owned() } else { format!("{count} instances") }
 }

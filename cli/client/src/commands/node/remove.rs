@@ -18,12 +18,7 @@ pub(super) async fn run(connection: &Connection, node: NodeId, loses_data: bool)
         let data = view(connection, node, &action).await?.data;
         if !data.is_empty() {
             let yes_command = format!("pm node remove {node} --lose-data");
-            confirm::ask(
-                &only_copies(node, &data),
-                &node.to_string(),
-                &action,
-                &yes_command,
-            )?;
+            confirm::ask(&only_copies(node, &data), &node.to_string(), &action, &yes_command)?;
             is_confirmed = true;
         }
     }
@@ -35,24 +30,16 @@ pub(super) async fn run(connection: &Connection, node: NodeId, loses_data: bool)
         // The error says whether the node must be drained first.
         .map_err(suggest_list)?;
     // The cluster's status has the same advice, in case this pacemaker is the one that was removed.
-    let applications = if is_confirmed {
-        connection.client.applications(None, None).await.ok()
-    } else {
-        None
-    };
+    let applications = if is_confirmed { connection.client.applications(None, None).await.ok() } else { None };
     for application in applications.iter().flatten() {
         for service in &application.services {
             if let Some(reason) = &service.missing {
-                connection.inform(&format!(
-                    "`{}` of `{}` is missing: {reason}.",
-                    service.name, application.name
-                ));
+                connection.inform(&format!("`{}` of `{}` is missing: {reason}.", service.name, application.name));
             }
         }
     }
-    connection.print(&json!({ "removed": node }), |_| {
-        format!("Removed node {node}. Its certificate is refused from now on.")
-    })
+    connection
+        .print(&json!({ "removed": node }), |_| format!("Removed node {node}. Its certificate is refused from now on."))
 }
 
 /// The data that is lost with the node, and what that means for applications.
@@ -76,12 +63,8 @@ fn only_copies(node: NodeId, data: &[StoredData]) -> String {
 
 /// Readmits a removed node, with its data.
 pub(super) async fn readmit(connection: &Connection, node: NodeId) -> CommandResult {
-    connection
-        .change(&READMIT, node, &(), &format!("readmit node {node}"))
-        .await?;
+    connection.change(&READMIT, node, &(), &format!("readmit node {node}")).await?;
     connection.print(&json!({ "readmitted": node }), |_| {
-            format!(
-                "Node {node} belongs to the cluster again. Its agent notices within a minute, or when it is restarted."
-            )
-        })
+        format!("Node {node} belongs to the cluster again. Its agent notices within a minute, or when it is restarted.")
+    })
 }

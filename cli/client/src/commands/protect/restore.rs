@@ -35,10 +35,7 @@ impl Restore<'_> {
         let start = async || {
             self.confirm(&action).await?;
             let key = idempotency_key()?;
-            let started = connection
-                .client
-                .change(&RETURN, id, &self.request, Some(&key))
-                .await;
+            let started = connection.client.change(&RETURN, id, &self.request, Some(&key)).await;
             started.map_err(connection.failed(&*action))
         };
         let started = when_idle(connection, self.name, start).await?;
@@ -47,9 +44,7 @@ impl Restore<'_> {
         }
         let created = follow(connection, started.job, &action).await?.job.created;
         let points = connection.get(&VIEW, id, &action).await?.points;
-        let present = points
-            .iter()
-            .rfind(|point| point.number > self.point.number && point.at <= created);
+        let present = points.iter().rfind(|point| point.number > self.point.number && point.at <= created);
         connection.print(self.point, |_| self.describe(present))
     }
 
@@ -61,32 +56,18 @@ impl Restore<'_> {
     async fn confirm(&self, action: &str) -> CommandResult {
         let (connection, id) = (self.connection, self.application.id);
         if self.is_confirmed || !self.rewinds() {
-            return connection
-                .confirm(&RETURN, id, &self.request, action)
-                .await
-                .map(drop);
+            return connection.confirm(&RETURN, id, &self.request, action).await.map(drop);
         }
-        let dry_run = connection
-            .compare(&RETURN, id, &self.request, action)
-            .await?;
+        let dry_run = connection.compare(&RETURN, id, &self.request, action).await?;
         connection.show_comparison(&dry_run.unwrap_or_default())?;
-        let command = format!(
-            "pm protect {} --restore {}",
-            typed_application(self.application),
-            self.point.number
-        );
+        let command = format!("pm protect {} --restore {}", typed_application(self.application), self.point.number);
         let warning = format!(
             "This brings back {}. What was written since {} is set aside; `{command} --no-data` would keep it.",
             self.point,
             local(self.point.data_at.unwrap_or(self.point.at))
         );
         connection.progress.clear();
-        confirm::ask(
-            &warning,
-            self.name.as_str(),
-            action,
-            &format!("{command} --yes"),
-        )
+        confirm::ask(&warning, self.name.as_str(), action, &format!("{command} --yes"))
     }
 
     /// The result. `present` is the point that the cluster has made before the restore.
@@ -95,16 +76,9 @@ impl Restore<'_> {
         if !self.rewinds() {
             return format!("Restored point {number} of `{name}`. The data has not changed.");
         }
-        let (typed, from) = (
-            typed_application(self.application),
-            self.point.data_at.unwrap_or(self.point.at),
-        );
-        let back = present.map(|point| {
-            format!(
-                ", and `{}` returns to the moment before this restore",
-                point.undo_command(&typed)
-            )
-        });
+        let (typed, from) = (typed_application(self.application), self.point.data_at.unwrap_or(self.point.at));
+        let back = present
+            .map(|point| format!(", and `{}` returns to the moment before this restore", point.undo_command(&typed)));
         format!(
             "Restored point {number} of `{name}`: {}.\nWhat was written from {} until now is set aside for a week: `pm service show {typed}` lists it{}.",
             self.point,
@@ -116,30 +90,18 @@ impl Restore<'_> {
     /// Names the commands that restore the point on a cluster that has no job for it.
     fn steps_for_older_cluster(&self, action: &str) -> CommandError {
         let typed = typed_application(self.application);
-        let release = self
-            .point
-            .release
-            .filter(|release| self.application.current != Some(*release));
+        let release = self.point.release.filter(|release| self.application.current != Some(*release));
         let rollback = release.map(|release| format!("`pm rollback {typed} --to={release}`"));
         let services = self.point.services.iter().filter(|_| self.rewinds());
         let restores = services.map(|(service, backup)| match backup {
             Some(number) => format!("`pm service restore {typed} {service} --backup={number}`"),
-            None => format!(
-                "`pm service restore {typed} {service} --to={}`",
-                self.point.at
-            ),
+            None => format!("`pm service restore {typed} {service} --to={}`", self.point.at),
         });
         let steps: Vec<String> = rollback.into_iter().chain(restores).collect();
-        let error = CommandError::failed(
-            action,
-            "the cluster has not been upgraded to this version of `pm`",
-        );
+        let error = CommandError::failed(action, "the cluster has not been upgraded to this version of `pm`");
         if steps.is_empty() {
             return error.next("run `pm cluster upgrade`");
         }
-        error.next(format!(
-            "run `pm cluster upgrade`, or these commands: {}",
-            steps.join(", then ")
-        ))
+        error.next(format!("run `pm cluster upgrade`, or these commands: {}", steps.join(", then ")))
     }
 }

@@ -28,9 +28,7 @@ pub(crate) struct PromoteArguments {
 
 fn percent(text: &str) -> Result<u32, String> {
     let number = text.trim().trim_end_matches(['%', ' ']).parse().ok();
-    number
-        .filter(|number| *number <= 100)
-        .ok_or_else(|| format!("`{text}` is not a whole percentage (0% to 100%)"))
+    number.filter(|number| *number <= 100).ok_or_else(|| format!("`{text}` is not a whole percentage (0% to 100%)"))
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &PromoteArguments) -> CommandResult {

@@ -93,14 +93,8 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
     };
     let response = connection.change(&CONNECT, (), &request, &action).await?;
     let id = response.view.application;
-    let connected = ConnectOutput {
-        view: response.view,
-        hook_secret,
-        public_key: generated.public_key,
-    };
-    connection.print(&connected, |connected| {
-        next_steps(&request, connected, generated.is_new)
-    })?;
+    let connected = ConnectOutput { view: response.view, hook_secret, public_key: generated.public_key };
+    connection.print(&connected, |connected| next_steps(&request, connected, generated.is_new))?;
     if response.keeps_release {
         let typed = with_workspace(name.as_str(), &connection.workspace);
         connection.inform(&format!("A rollback or a manual deployment stays live until there is a new commit, or you run `pm repository fetch {typed}`."));
@@ -112,10 +106,7 @@ pub(super) async fn run(connection: &Connection, arguments: &ConnectArguments) -
 }
 
 /// True if the application is already connected to this address. Then its webhook and keys are kept.
-async fn is_connected(
-    connection: &Connection,
-    arguments: &ConnectArguments,
-) -> CommandResult<bool> {
+async fn is_connected(connection: &Connection, arguments: &ConnectArguments) -> CommandResult<bool> {
     let (client, name) = (&connection.client, &arguments.application);
     let failed = || connection.failed(format!("find `{name}`"));
     let known = client.applications(Some(&connection.workspace), Some(name.as_str()));
@@ -132,16 +123,8 @@ async fn is_connected(
 
 fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bool) -> String {
     let name = &request.application;
-    let ConnectOutput {
-        view,
-        hook_secret,
-        public_key,
-    } = connected;
-    let events = if view.has_previews {
-        "pushes and pull requests"
-    } else {
-        "pushes"
-    };
+    let ConnectOutput { view, hook_secret, public_key } = connected;
+    let events = if view.has_previews { "pushes and pull requests" } else { "pushes" };
     let branch = view.branch.as_ref();
     let branch = branch.map_or_else(|| "its main branch".to_owned(), |name| format!("`{name}`"));
     let mut text = match (hook_secret, view.hook_forge) {
@@ -153,14 +136,10 @@ fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bo
              address  {}\n  secret   {secret}\n  events   {events}\n",
             view.hook
         ),
-        (None, _) => format!(
-            "Every push to {branch} deploys `{name}`. The webhook stays the same, for {events}.\n"
-        ),
+        (None, _) => format!("Every push to {branch} deploys `{name}`. The webhook stays the same, for {events}.\n"),
     };
     text.extend(
-        view.hook_failure
-            .iter()
-            .map(|reason| format!("The cluster could not create the webhook itself: {reason}.\n")),
+        view.hook_failure.iter().map(|reason| format!("The cluster could not create the webhook itself: {reason}.\n")),
     );
     let typed = with_workspace(name.as_str(), &request.workspace);
     if view.waits_for_checks {
@@ -172,7 +151,8 @@ fn next_steps(request: &ConnectRepository, connected: &ConnectOutput, is_new: bo
             let permissions = forge.permissions_for_checks();
             text += &format!("To read checks at {forge}, a token needs {permissions}.\n");
             if forge == Forge::GitHub {
-                text += "A fine-grained token cannot see the check runs of other apps, so commits do not wait for them.\n";
+                text +=
+                    "A fine-grained token cannot see the check runs of other apps, so commits do not wait for them.\n";
             }
         }
     }

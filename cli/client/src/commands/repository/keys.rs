@@ -49,14 +49,9 @@ pub(super) fn make(
     let usage_error = |reason: &str| Err(CommandError::usage(action, reason));
     let Some((host, port)) = ssh_host(url) else {
         if arguments.key.is_some() {
-            return usage_error(
-                "a key only works with ssh: use the address that begins with git@ or ssh://",
-            );
+            return usage_error("a key only works with ssh: use the address that begins with git@ or ssh://");
         }
-        if url
-            .split_once("://")
-            .is_some_and(|(_, rest)| rest.split('/').next().unwrap_or_default().contains('@'))
-        {
+        if url.split_once("://").is_some_and(|(_, rest)| rest.split('/').next().unwrap_or_default().contains('@')) {
             return usage_error(
                 "the address contains credentials, which others could read: give the name with --user, and type the password when asked",
             );
@@ -65,15 +60,8 @@ pub(super) fn make(
             return Ok(GeneratedKeys::default());
         };
         let password = Secrets::new(action).ask(&format!("Token or password of {user}"))?;
-        let keys = Keys {
-            user: Some(user.clone()),
-            password: Some(password),
-            ..Keys::default()
-        };
-        return Ok(GeneratedKeys {
-            keys,
-            ..GeneratedKeys::default()
-        });
+        let keys = Keys { user: Some(user.clone()), password: Some(password), ..Keys::default() };
+        return Ok(GeneratedKeys { keys, ..GeneratedKeys::default() });
     };
     if arguments.user.is_some() {
         return usage_error("a user and a password only work with https; ssh uses a key");
@@ -96,20 +84,14 @@ pub(super) fn make(
             .next("a deploy key must be a private key without a passphrase; without --key, a new one is created")
     })?;
     let mut command = Command::new("ssh-keyscan");
-    command
-        .args(port.iter().flat_map(|port| ["-p", port]))
-        .arg(host);
+    command.args(port.iter().flat_map(|port| ["-p", port])).arg(host);
     let known_hosts = capture_stdout(&mut command, action)?;
     if known_hosts.is_empty() {
         let reason = format!("{host} has no host key, so the cluster could not verify it later");
         return Err(CommandError::failed(action, reason));
     }
     Ok(GeneratedKeys {
-        keys: Keys {
-            private_key: Some(Secret::new(private)),
-            known_hosts: Some(known_hosts),
-            ..Keys::default()
-        },
+        keys: Keys { private_key: Some(Secret::new(private)), known_hosts: Some(known_hosts), ..Keys::default() },
         public_key: Some(public_key),
         is_new: arguments.key.is_none(),
     })
@@ -137,8 +119,7 @@ fn ssh_host(url: &str) -> Option<(&str, Option<&str>)> {
 fn capture_stdout(command: &mut Command, action: &str) -> CommandResult<String> {
     let output = command.output().map_err(|error| {
         let reason = format!("could not start a program of OpenSSH: {error}");
-        CommandError::new(code::FILE, action, reason)
-            .next("install it: apt-get install openssh-client")
+        CommandError::new(code::FILE, action, reason).next("install it: apt-get install openssh-client")
     })?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
@@ -155,10 +136,7 @@ mod tests {
     fn host_is_found_in_every_kind_of_address() {
         for (address, host) in [
             ("git@github.com:acme/shop.git", Some(("github.com", None))),
-            (
-                "ssh://git@example.com:2222/acme/shop",
-                Some(("example.com", Some("2222"))),
-            ),
+            ("ssh://git@example.com:2222/acme/shop", Some(("example.com", Some("2222")))),
             ("ssh://example.com/acme/shop", Some(("example.com", None))),
             ("https://example.com/acme/shop", None),
         ] {

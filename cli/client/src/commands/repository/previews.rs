@@ -36,41 +36,19 @@ pub(crate) struct PreviewsArguments {
 pub(super) async fn run(connection: &Connection, arguments: &PreviewsArguments) -> CommandResult {
     let application = connection.application(&arguments.application).await?;
     let action = format!("change the previews of `{}`", application.name);
-    let unset = |name: &VariableName| SettingChange {
-        name: name.clone(),
-        instance_type: None,
-        value: None,
-        is_secret: false,
-    };
+    let unset =
+        |name: &VariableName| SettingChange { name: name.clone(), instance_type: None, value: None, is_secret: false };
     let mut variables: Vec<_> = arguments.unset.iter().map(unset).collect();
     let mut secrets = Secrets::new(&action);
     for Assignment { name, value } in &arguments.variables {
-        let text = value
-            .clone()
-            .map_or_else(|| secrets.ask(name.as_str()), |text| Ok(Secret::new(text)))?;
-        variables.push(SettingChange {
-            value: Some(text),
-            is_secret: value.is_none(),
-            ..unset(name)
-        });
+        let text = value.clone().map_or_else(|| secrets.ask(name.as_str()), |text| Ok(Secret::new(text)))?;
+        variables.push(SettingChange { value: Some(text), is_secret: value.is_none(), ..unset(name) });
     }
-    let request = PreviewsRequest {
-        variables,
-        scrub: arguments
-            .scrub
-            .clone()
-            .or_else(|| arguments.no_data.then(String::new)),
-    };
-    let send = async || {
-        connection
-            .change(&SET_PREVIEWS, application.id, &request, &action)
-            .await
-    };
+    let request =
+        PreviewsRequest { variables, scrub: arguments.scrub.clone().or_else(|| arguments.no_data.then(String::new)) };
+    let send = async || connection.change(&SET_PREVIEWS, application.id, &request, &action).await;
     let defined = when_idle(connection, &arguments.application, send).await?;
     connection.print(&defined, |_| {
-        format!(
-            "Saved. `pm app export {}` shows what previews get.",
-            typed_application(&application)
-        )
+        format!("Saved. `pm app export {}` shows what previews get.", typed_application(&application))
     })
 }

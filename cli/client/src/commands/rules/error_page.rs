@@ -29,11 +29,7 @@ pub(crate) enum ErrorPageVerb {
         /// The application.
         application: ApplicationName,
         /// The statuses, out of 401, 403, 413, 429, 502, 503 and 504.
-        #[arg(
-            long,
-            value_delimiter = ',',
-            default_value = "401,403,413,429,502,503,504"
-        )]
+        #[arg(long, value_delimiter = ',', default_value = "401,403,413,429,502,503,504")]
         status: Vec<u16>,
     },
     /// List the statuses that have a page.
@@ -44,32 +40,16 @@ pub(crate) enum ErrorPageVerb {
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &ErrorPageVerb) -> CommandResult {
-    let change = |statuses: &[u16], page| {
-        Some(RuleChange::ErrorPage {
-            statuses: statuses.to_vec(),
-            page,
-        })
-    };
+    let change = |statuses: &[u16], page| Some(RuleChange::ErrorPage { statuses: statuses.to_vec(), page });
     let (application, change) = match verb {
-        ErrorPageVerb::Set {
-            application,
-            file,
-            status,
-        } => (
-            application,
-            change(status, Some(text_file::read_page(file)?)),
-        ),
-        ErrorPageVerb::Remove {
-            application,
-            status,
-        } => (application, change(status, None)),
+        ErrorPageVerb::Set { application, file, status } => {
+            (application, change(status, Some(text_file::read_page(file)?)))
+        }
+        ErrorPageVerb::Remove { application, status } => (application, change(status, None)),
         ErrorPageVerb::List { application } => (application, None),
     };
     apply(connection, application, change, |rules| {
-        format!(
-            "Statuses with a custom page: {}.",
-            format_list(&rules.error_pages, "none")
-        )
+        format!("Statuses with a custom page: {}.", format_list(&rules.error_pages, "none"))
     })
     .await
 }

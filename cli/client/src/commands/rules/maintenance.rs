@@ -46,19 +46,12 @@ pub(crate) enum MaintenanceVerb {
 }
 
 fn span(text: &str) -> Result<Span, String> {
-    quantity::span(text.trim())
-        .ok_or_else(|| format!("`{text}` is not a length of time, such as 30s or 5m"))
+    quantity::span(text.trim()).ok_or_else(|| format!("`{text}` is not a length of time, such as 30s or 5m"))
 }
 
 pub(crate) async fn run(connection: &Connection, verb: &MaintenanceVerb) -> CommandResult {
     let (application, change) = match verb {
-        MaintenanceVerb::On {
-            application,
-            page,
-            allow,
-            hold,
-            retry_after,
-        } => {
+        MaintenanceVerb::On { application, page, allow, hold, retry_after } => {
             let change = RuleChange::MaintenanceOn {
                 allow: allow.clone(),
                 hold: *hold,
@@ -77,9 +70,7 @@ fn describe(rules: &RulesView) -> String {
     let Some(maintenance) = &rules.maintenance else {
         return "Maintenance is off.".to_owned();
     };
-    let wait = maintenance
-        .hold
-        .map(|hold| format!(" wait up to {hold}, and then"));
+    let wait = maintenance.hold.map(|hold| format!(" wait up to {hold}, and then"));
     format!(
         "Maintenance is on: requests{} get status 503. Allowed addresses: {}.",
         wait.unwrap_or_default(),

@@ -78,45 +78,25 @@ pub(super) async fn run(connection: &Connection, arguments: &BackupArguments) ->
     if let Some(number) = arguments.delete {
         let one = (application.id, service.name.clone(), number);
         connection.change(&DELETE_BACKUP, one, &(), &action).await?;
-        return connection.print(&json!({ "deleted": number }), |_| {
-            format!("Deleted backup {number} of `{}`.", service.name)
-        });
+        return connection
+            .print(&json!({ "deleted": number }), |_| format!("Deleted backup {number} of `{}`.", service.name));
     }
     if let Some(number) = arguments.download {
         let one = (application.id, service.name, number);
         let content = client.stream(&DOWNLOAD, one, None).await;
-        return write_out(
-            connection,
-            content.map_err(connection.failed(&action))?,
-            &action,
-        )
-        .await;
+        return write_out(connection, content.map_err(connection.failed(&action))?, &action).await;
     }
-    wait_for_backup(
-        connection,
-        ServiceRef::new(application.id, &service.name),
-        &action,
-    )
-    .await?;
+    wait_for_backup(connection, ServiceRef::new(application.id, &service.name), &action).await?;
     let accepted = match &arguments.adopt {
         None => client.change(&BACK_UP, names, &(), Some(&key)).await,
         Some(object) => {
-            let request = AdoptRequest {
-                application: application.id,
-                service: service.name.clone(),
-                object: object.clone(),
-            };
+            let request =
+                AdoptRequest { application: application.id, service: service.name.clone(), object: object.clone() };
             client.change(&ADOPT, (), &request, Some(&key)).await
         }
     };
     let accepted = accepted.map_err(connection.failed(action.clone()))?;
-    let service = follow(
-        connection,
-        ServiceRef::new(application.id, &service.name),
-        accepted,
-        &action,
-    )
-    .await?;
+    let service = follow(connection, ServiceRef::new(application.id, &service.name), accepted, &action).await?;
     let created = service.backups.iter().max_by_key(|backup| backup.number);
     connection.print(&created, |_| describe_newest(&service))
 }
@@ -133,9 +113,7 @@ async fn schedule(
     connection.change(&PLAN, names, &request, &action).await?;
     connection.print(&plan, |plan| match plan {
         Some(BackupPlan { hours, keep }) => {
-            format!(
-                "`{service}` is backed up every {hours}h, and the last {keep} backups are kept."
-            )
+            format!("`{service}` is backed up every {hours}h, and the last {keep} backups are kept.")
         }
         None => format!("Stopped the scheduled backups of `{service}`."),
     })

@@ -4,8 +4,7 @@ use clap::Args;
 use common::api::applications::ServiceView;
 use common::api::backups::BackupReason;
 use common::api::services::{
-    ADD, ATTACH, AttachRequest, DETACH, Origin, REMOVE, REMOVE_WITHOUT_BACKUP, ROTATE,
-    ServiceRequest,
+    ADD, ATTACH, AttachRequest, DETACH, Origin, REMOVE, REMOVE_WITHOUT_BACKUP, ROTATE, ServiceRequest,
 };
 use common::id::{ApplicationName, PluginName, ServiceName};
 use common::manifest::service::{FILESYSTEM, database};
@@ -77,13 +76,7 @@ pub(crate) struct DeleteArguments {
 }
 
 pub(super) async fn create(connection: &Connection, arguments: &CreateArguments) -> CommandResult {
-    let CreateArguments {
-        application: name,
-        service,
-        plugin,
-        version,
-        extensions,
-    } = arguments;
+    let CreateArguments { application: name, service, plugin, version, extensions } = arguments;
     let action = format!("add the service `{service}` to `{name}`");
     let plugin = plugin.clone().or_else(|| service.as_str().parse().ok());
     let request = ServiceRequest {
@@ -102,9 +95,7 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
     if let Some(started) = &added.job {
         finish(connection, started, &action, false).await?;
     } else {
-        connection.print(&added, |_| {
-            format!("Saved. `{service}` is created with the next deployment of `{name}`.")
-        })?;
+        connection.print(&added, |_| format!("Saved. `{service}` is created with the next deployment of `{name}`."))?;
     }
     crate::commands::set::suggest_retry(connection, name).await;
     Ok(())
@@ -112,20 +103,12 @@ pub(super) async fn create(connection: &Connection, arguments: &CreateArguments)
 
 /// Lets an application use a service of another one.
 pub(super) async fn attach(connection: &Connection, arguments: &AttachArguments) -> CommandResult {
-    let AttachArguments {
-        application: name,
-        service,
-        of,
-        named,
-    } = arguments;
+    let AttachArguments { application: name, service, of, named } = arguments;
     let origin = Origin {
         application: connection.application(of).await?.id,
         service: named.as_ref().unwrap_or(service).clone(),
     };
-    let body = AttachRequest {
-        plugin: None,
-        of: Some(origin),
-    };
+    let body = AttachRequest { plugin: None, of: Some(origin) };
     let application = connection.application(name).await?;
     let action = format!("attach the service `{service}` to `{name}`");
     let names = (application.id, service.clone());
@@ -135,10 +118,7 @@ pub(super) async fn attach(connection: &Connection, arguments: &AttachArguments)
 
 pub(super) async fn detach(
     connection: &Connection,
-    DetachArguments {
-        application: name,
-        service,
-    }: &DetachArguments,
+    DetachArguments { application: name, service }: &DetachArguments,
 ) -> CommandResult {
     let application = connection.application(name).await?;
     let action = format!("detach `{service}` from `{name}`");
@@ -149,12 +129,7 @@ pub(super) async fn detach(
 
 /// Only the last backup outlives the service, so the user has to type the service's name again.
 pub(super) async fn delete(connection: &Connection, arguments: &DeleteArguments) -> CommandResult {
-    let DeleteArguments {
-        application: name,
-        service,
-        yes,
-        no_backup,
-    } = arguments;
+    let DeleteArguments { application: name, service, yes, no_backup } = arguments;
     let application = connection.application(name).await?;
     let action = format!("delete `{service}` of `{name}`");
     if !yes {
@@ -163,8 +138,7 @@ pub(super) async fn delete(connection: &Connection, arguments: &DeleteArguments)
             "All data of `{service}` of `{name}` in workspace `{workspace}` will be deleted. Only its last backup is kept, for a week."
         );
         let flag = if *no_backup { " --no-backup" } else { "" };
-        let yes_command =
-            command_with_yes(&format!("service delete {name} {service}{flag}"), workspace);
+        let yes_command = command_with_yes(&format!("service delete {name} {service}{flag}"), workspace);
         confirm::ask(&warning, service.as_str(), &action, &yes_command)?;
     }
     let mut services = application.services.iter();
@@ -174,19 +148,13 @@ pub(super) async fn delete(connection: &Connection, arguments: &DeleteArguments)
         let backup = make_temporary(connection, application.id, service, BackupReason::Deletion);
         match backup.await {
             Err(error) if error.code == code::FAILED => {
-                return Err(
-                    error.next("nothing was deleted; to delete it anyway, add `--no-backup`")
-                );
+                return Err(error.next("nothing was deleted; to delete it anyway, add `--no-backup`"));
             }
             // It cannot have backups, or the pacemakers are of an earlier release.
             backup => backup.is_ok(),
         }
     };
-    let endpoint = if *no_backup || has_backup {
-        &REMOVE_WITHOUT_BACKUP
-    } else {
-        &REMOVE
-    };
+    let endpoint = if *no_backup || has_backup { &REMOVE_WITHOUT_BACKUP } else { &REMOVE };
     let names = (application.id, service.clone());
     connection.change(endpoint, names, &(), &action).await?;
     connection.print(&serde_json::json!({}), |_| {

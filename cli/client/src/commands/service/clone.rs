@@ -42,10 +42,7 @@ fn parse_qualified(text: &str) -> Result<QualifiedName, common::id::NameError> {
         Some((workspace, application)) => (Some(WorkspaceStub::parse(workspace)?), application),
         None => (None, text),
     };
-    Ok(QualifiedName {
-        workspace,
-        application: ApplicationName::parse(application)?,
-    })
+    Ok(QualifiedName { workspace, application: ApplicationName::parse(application)? })
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> CommandResult {
@@ -56,14 +53,10 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
         choose(application.await?, arguments.service.as_ref(), &action)
     };
     let (source, target) = (find(&arguments.from).await?, find(&arguments.to).await?);
-    let [from, to] =
-        [&source, &target].map(|(one, _): &Service| format!("{}/{}", one.workspace, one.name));
+    let [from, to] = [&source, &target].map(|(one, _): &Service| format!("{}/{}", one.workspace, one.name));
     let (from_service, to_service) = (&source.1, &target.1);
     if source.0.id == target.0.id {
-        return Err(CommandError::usage(
-            action,
-            format!("both names mean `{from}`"),
-        ));
+        return Err(CommandError::usage(action, format!("both names mean `{from}`")));
     }
     if from_service.kind != to_service.kind {
         let reason = format!(
@@ -78,17 +71,11 @@ pub(super) async fn run(connection: &Connection, arguments: &CloneArguments) -> 
             from_service.name, to_service.name
         );
         let service = arguments.service.as_ref().map(|name| format!(" {name}"));
-        let yes_command = format!(
-            "pm service clone {from} {to}{} --yes",
-            service.unwrap_or_default()
-        );
+        let yes_command = format!("pm service clone {from} {to}{} --yes", service.unwrap_or_default());
         // The question is about the direction, so the answer names the application that loses its data.
         confirm::ask(&warning, &to, &action, &yes_command)?;
     }
     let message = |_| format!("Cloned `{}` of `{from}`", from_service.name);
-    let source = DataSource {
-        service: &source,
-        moment: Moment::Present,
-    };
+    let source = DataSource { service: &source, moment: Moment::Present };
     replace(connection, &target, source, message).await
 }

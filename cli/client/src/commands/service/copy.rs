@@ -14,19 +14,10 @@ use crate::error::{CommandError, CommandResult};
 use crate::terminal::suggestion::typed_application;
 
 /// Restores a backup as a copy.
-pub(super) async fn create(
-    connection: &Connection,
-    source: DataSource<'_>,
-    name: &ServiceName,
-) -> CommandResult {
+pub(super) async fn create(connection: &Connection, source: DataSource<'_>, name: &ServiceName) -> CommandResult {
     let (application, service) = source.service;
-    let action = format!(
-        "restore a backup of `{}` as the copy `{name}`",
-        service.name
-    );
-    let (backup, _) = source
-        .restore(connection, source.service, Some(name), &action)
-        .await?;
+    let action = format!("restore a backup of `{}` as the copy `{name}`", service.name);
+    let (backup, _) = source.restore(connection, source.service, Some(name), &action).await?;
     let typed = typed_application(application);
     connection.print(&json!({ "backup": backup, "copy": name }), |_| {
         format!(
@@ -46,15 +37,8 @@ pub(super) async fn find(
 ) -> CommandResult<(Service, BackupView)> {
     let application = connection.application(&target.application).await?;
     let mut all = copies(&application);
-    all.retain(|(service, ..)| {
-        target
-            .service
-            .as_ref()
-            .is_none_or(|name| service.name == *name)
-    });
-    let mut matching = all
-        .iter()
-        .filter(|(.., copy)| name.is_none_or(|name| copy.name == *name));
+    all.retain(|(service, ..)| target.service.as_ref().is_none_or(|name| service.name == *name));
+    let mut matching = all.iter().filter(|(.., copy)| name.is_none_or(|name| copy.name == *name));
     if let (Some((service, backup, _)), None) = (matching.next(), matching.next()) {
         return Ok(((application.clone(), (*service).clone()), (*backup).clone()));
     }
@@ -62,10 +46,7 @@ pub(super) async fn find(
     let reason = if names.is_empty() {
         "it has no copy: `pm service restore --into NAME` makes one".to_owned()
     } else {
-        format!(
-            "`--swap` needs the name of a copy: choose one of {}",
-            names.join(", ")
-        )
+        format!("`--swap` needs the name of a copy: choose one of {}", names.join(", "))
     };
     Err(CommandError::failed(action, reason))
 }
@@ -74,19 +55,12 @@ pub(super) async fn find(
 pub(super) async fn shell(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let is_named = |name: &ServiceName| target.service.as_ref() == Some(name);
-    let is_service = application
-        .services
-        .iter()
-        .any(|service| is_named(&service.name));
+    let is_service = application.services.iter().any(|service| is_named(&service.name));
     let mut all = copies(&application).into_iter();
-    let Some((service, _, copy)) = all.find(|(.., copy)| !is_service && is_named(&copy.name))
-    else {
+    let Some((service, _, copy)) = all.find(|(.., copy)| !is_service && is_named(&copy.name)) else {
         return run_client(connection, target, ClientTask::Shell).await;
     };
-    let target = ServiceTarget {
-        application: target.application.clone(),
-        service: Some(service.name.clone()),
-    };
+    let target = ServiceTarget { application: target.application.clone(), service: Some(service.name.clone()) };
     let options = ["--with", &copy.order.to_string()];
     run_client_with(connection, &target, ClientTask::Shell, &options).await
 }

@@ -24,15 +24,8 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
         let yes_command = command_with_yes(&command, &application.workspace);
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
-    let request = RestoreRequest {
-        empty: true,
-        ..RestoreRequest::default()
-    };
+    let request = RestoreRequest { empty: true, ..RestoreRequest::default() };
     let names = (application.id, name.clone());
-    connection
-        .change(&RESTORE, names, &request, &action)
-        .await?;
-    connection.print(&json!({ "empty": name }), |_| {
-        format!("Starting `{}` with an empty `{name}`.", application.name)
-    })
+    connection.change(&RESTORE, names, &request, &action).await?;
+    connection.print(&json!({ "empty": name }), |_| format!("Starting `{}` with an empty `{name}`.", application.name))
 }

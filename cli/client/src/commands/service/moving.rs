@@ -34,11 +34,8 @@ pub(super) async fn run(connection: &Connection, arguments: &MoveArguments) -> C
     let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     // The cluster explains that a shared directory needs no move. A switchover is too short to ask about.
-    let is_switchover = service.standby.is_some()
-        && service
-            .kind
-            .as_ref()
-            .is_some_and(|kind| kind.as_str() == POSTGRES);
+    let is_switchover =
+        service.standby.is_some() && service.kind.as_ref().is_some_and(|kind| kind.as_str() == POSTGRES);
     if !yes && !service.is_shared_directory() && !is_switchover {
         let what = match &service.server {
             Some(server) => format!("`{server}`, the server of `{name}`,"),
@@ -56,7 +53,5 @@ pub(super) async fn run(connection: &Connection, arguments: &MoveArguments) -> C
     let accepted = connection.change(&MOVE, names, &body, &action).await?;
     let service = ServiceRef::new(application.id, name);
     complete(connection, service, accepted, &action).await?;
-    connection.print(&json!({ "node": to }), |_| {
-        format!("Moved `{name}` to node {to}.")
-    })
+    connection.print(&json!({ "node": to }), |_| format!("Moved `{name}` to node {to}."))
 }

@@ -31,20 +31,9 @@ pub(super) async fn make_temporary(
     wait_for_backup(connection, ServiceRef::new(application, service), &action).await?;
     let names = (application, service.clone());
     let request = TemporaryRequest { occasion };
-    let accepted = connection
-        .change(&TEMPORARY, names, &request, &action)
-        .await?;
-    let backups = follow(
-        connection,
-        ServiceRef::new(application, service),
-        accepted,
-        &action,
-    )
-    .await?
-    .backups;
-    let created = backups
-        .iter()
-        .filter(|backup| backup.occasion == Some(occasion));
+    let accepted = connection.change(&TEMPORARY, names, &request, &action).await?;
+    let backups = follow(connection, ServiceRef::new(application, service), accepted, &action).await?.backups;
+    let created = backups.iter().filter(|backup| backup.occasion == Some(occasion));
     let number = created.map(|backup| backup.number).max();
     number.ok_or_else(|| CommandError::failed(action, "the backup was deleted"))
 }
@@ -58,31 +47,18 @@ pub(crate) struct ServiceRef<'a> {
 
 impl<'a> ServiceRef<'a> {
     pub(crate) fn new(application: ApplicationId, service: &'a ServiceName) -> Self {
-        Self {
-            application,
-            service,
-        }
+        Self { application, service }
     }
 }
 
 /// Waits for a backup that is being made, such as the nightly one, because a service does one thing at a time.
-pub(super) async fn wait_for_backup(
-    connection: &Connection,
-    names: ServiceRef<'_>,
-    action: &str,
-) -> CommandResult {
+pub(super) async fn wait_for_backup(connection: &Connection, names: ServiceRef<'_>, action: &str) -> CommandResult {
     let is_idle = |service: &ServiceView| service.under_way != Some(OrderView::BackUp);
-    wait_until(connection, names, action, is_idle)
-        .await
-        .map(|_| ())
+    wait_until(connection, names, action, is_idle).await.map(|_| ())
 }
 
 /// Shows the progress of a restore or a move until its job has ended. The caller reports a failure of the work.
-pub(super) async fn show_job(
-    connection: &Connection,
-    job: Option<JobId>,
-    action: &str,
-) -> CommandResult {
+pub(super) async fn show_job(connection: &Connection, job: Option<JobId>, action: &str) -> CommandResult {
     let Some(job) = job else { return Ok(()) };
     connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
     match crate::connection::follow::follow(connection, job, action).await {
@@ -116,11 +92,7 @@ pub(crate) async fn follow(
         ended.is_some_and(|ended| ended.order >= accepted.order)
     };
     let service = wait_until(connection, names, action, has_ended).await?;
-    match service
-        .ended
-        .as_ref()
-        .and_then(|ended| ended.failure.clone())
-    {
+    match service.ended.as_ref().and_then(|ended| ended.failure.clone()) {
         Some(reason) => Err(CommandError::failed(action, reason)),
         None => Ok(service),
     }
@@ -128,32 +100,22 @@ pub(crate) async fn follow(
 
 pub(crate) async fn wait_until(
     connection: &Connection,
-    ServiceRef {
-        application,
-        service,
-    }: ServiceRef<'_>,
+    ServiceRef { application, service }: ServiceRef<'_>,
     action: &str,
     mut is_reached: impl FnMut(&ServiceView) -> bool,
 ) -> CommandResult<ServiceView> {
     let mut is_spinning = false;
     loop {
-        let mut services = connection
-            .get(&VIEW, application, action)
-            .await?
-            .services
-            .into_iter();
+        let mut services = connection.get(&VIEW, application, action).await?.services.into_iter();
         let service = services.find(|spec| spec.name == *service);
-        let service =
-            service.ok_or_else(|| CommandError::failed(action, "the service was deleted"))?;
+        let service = service.ok_or_else(|| CommandError::failed(action, "the service was deleted"))?;
         if is_reached(&service) {
             connection.progress.clear();
             return Ok(service);
         }
         if !std::mem::replace(&mut is_spinning, true) {
             let job = service.job.map(|job| format!(" (job {job})"));
-            connection
-                .progress
-                .spin(&format!("{action}{} …", job.unwrap_or_default()));
+            connection.progress.spin(&format!("{action}{} …", job.unwrap_or_default()));
         }
         host::delay(POLL_INTERVAL).await;
     }
@@ -169,10 +131,7 @@ pub(crate) struct RestoreTarget<'a> {
 /// Orders a restore, and returns the service when that is done.
 pub(crate) async fn run_restore(
     connection: &Connection,
-    RestoreTarget {
-        application,
-        service,
-    }: RestoreTarget<'_>,
+    RestoreTarget { application, service }: RestoreTarget<'_>,
     request: &RestoreRequest,
     action: &str,
 ) -> CommandResult<ServiceView> {
@@ -181,16 +140,9 @@ pub(crate) async fn run_restore(
     let accepted = connection.change(&RESTORE, names, request, action).await?;
     let job = accepted.job;
     show_job(connection, job, action).await?;
-    let after = follow(
-        connection,
-        ServiceRef::new(application.id, service),
-        accepted,
-        action,
-    )
-    .await?;
-    let has_new_files = after.is_used
-        && request.copy.is_none()
-        && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
+    let after = follow(connection, ServiceRef::new(application.id, service), accepted, action).await?;
+    let has_new_files =
+        after.is_used && request.copy.is_none() && after.kind.as_ref().unwrap_or(&after.plugin).as_str() == FILESYSTEM;
     if has_new_files && job.is_none() && restored(&after).is_none() {
         restart(connection, application).await?;
     }
@@ -201,12 +153,8 @@ pub(crate) async fn run_restore(
 /// on, the cluster does this itself.
 async fn restart(connection: &Connection, application: &ApplicationView) -> CommandResult {
     let action = format!("restart `{}` after the restore", application.name);
-    let started = connection
-        .change(&RESTART, application.id, &(), &action)
-        .await?;
-    crate::connection::follow::follow(connection, started.job, &action)
-        .await
-        .map(|_| ())
+    let started = connection.change(&RESTART, application.id, &(), &action).await?;
+    crate::connection::follow::follow(connection, started.job, &action).await.map(|_| ())
 }
 
 /// The message about a backup that was just made.
@@ -214,10 +162,7 @@ pub(super) fn describe_newest(service: &ServiceView) -> String {
     let Some(backup) = service.backups.iter().max_by_key(|backup| backup.number) else {
         return "Made the backup, which newer ones have already replaced.".to_owned();
     };
-    let consistency = backup
-        .consistency
-        .as_ref()
-        .map(|item| format!(" {}", printable(&item.describe())));
+    let consistency = backup.consistency.as_ref().map(|item| format!(" {}", printable(&item.describe())));
     format!(
         "Made backup {} of `{}` ({}).{}",
         backup.number,
@@ -234,13 +179,7 @@ pub(super) fn restored(service: &ServiceView) -> Option<RestoredData> {
 
 pub(super) fn describe_time(service: &ServiceView) -> String {
     restored(service)
-        .map(|source| {
-            format!(
-                " The data is from {} ({}).",
-                local(source.at),
-                ago(source.at)
-            )
-        })
+        .map(|source| format!(" The data is from {} ({}).", local(source.at), ago(source.at)))
         .unwrap_or_default()
 }
 
@@ -251,10 +190,5 @@ pub(crate) fn describe_restore(application: &ApplicationView, service: &ServiceV
         Some(None) => "the archive".to_owned(),
         None => "the last backup".to_owned(),
     };
-    format!(
-        "Restored {source} into `{}` of `{}`.{}",
-        service.name,
-        application.name,
-        describe_time(service)
-    )
+    format!("Restored {source} into `{}` of `{}`.{}", service.name, application.name, describe_time(service))
 }

@@ -29,9 +29,7 @@ pub(super) async fn time(
 ) -> CommandResult<Timestamp> {
     let action = format!("recover a service of `{}`", application.name);
     let failed = |reason: String| CommandError::failed(&action, reason);
-    let archive = connection
-        .get(&ARCHIVE, (application.id, service.name.clone()), &action)
-        .await?;
+    let archive = connection.get(&ARCHIVE, (application.id, service.name.clone()), &action).await?;
     let Some(last) = archive.windows.last() else {
         let error = failed(archive.unavailable.unwrap_or_default());
         return Err(error.next("restore a backup instead, without `--to`"));
@@ -58,9 +56,7 @@ pub(super) async fn make_backup(
     let names = (application.id, service.name.clone());
     let fetch = async || connection.get(&ARCHIVE, names.clone(), &action).await;
     let request = RecoverRequest { to };
-    connection
-        .change(&RECOVER, names.clone(), &request, &action)
-        .await?;
+    connection.change(&RECOVER, names.clone(), &request, &action).await?;
     show_job(connection, fetch().await?.job, &action).await?;
     loop {
         let recovery = fetch().await?.recovery.filter(|recovery| recovery.to == to);
@@ -82,16 +78,9 @@ pub(super) async fn archive(
     application: &ApplicationView,
     service: &ServiceView,
 ) -> Option<ArchiveView> {
-    service
-        .kind
-        .as_ref()
-        .filter(|kind| kind.as_str() == POSTGRES)?;
+    service.kind.as_ref().filter(|kind| kind.as_str() == POSTGRES)?;
     let names = (application.id, service.name.clone());
-    connection
-        .client
-        .get(&ARCHIVE, names, &NoQuery {})
-        .await
-        .ok()
+    connection.client.get(&ARCHIVE, names, &NoQuery {}).await.ok()
 }
 
 /// The lines about an archive in `pm service show`.
@@ -100,18 +89,9 @@ pub(super) fn archive_lines(archive: &ArchiveView) -> Vec<String> {
         let (size, windows) = (ByteSize(archive.bytes), describe(&archive.windows));
         format!("{size}; `restore --to` takes any time {windows}")
     });
-    let failure = archive
-        .failure
-        .iter()
-        .map(|reason| format!("archiving fails: {reason}"));
+    let failure = archive.failure.iter().map(|reason| format!("archiving fails: {reason}"));
     let neighbors = archive.windows.iter().zip(archive.windows.iter().skip(1));
-    let gaps = neighbors.map(|(before, after)| {
-        format!(
-            "a hole from {} to {}",
-            local(before.until),
-            local(after.from)
-        )
-    });
+    let gaps = neighbors.map(|(before, after)| format!("a hole from {} to {}", local(before.until), local(after.from)));
     let lines = [state].into_iter().chain(gaps).chain(failure);
     lines.map(|line| format!("archive  {line}")).collect()
 }
@@ -136,11 +116,7 @@ fn parse(typed: &str, now: &Zoned) -> Result<Timestamp, String> {
     let exact = match typed.parse::<jiff::Timestamp>() {
         Ok(exact) => exact,
         Err(_) => {
-            let today = |_| {
-                typed
-                    .parse::<Time>()
-                    .map(|time| now.date().to_datetime(time))
-            };
+            let today = |_| typed.parse::<Time>().map(|time| now.date().to_datetime(time));
             let civil = typed.parse::<DateTime>().or_else(today).ok();
             // Without this, `14` would be a time, and a date would be its midnight.
             let civil = civil.filter(|_| typed.contains(':')).ok_or_else(|| {
@@ -154,10 +130,7 @@ fn parse(typed: &str, now: &Zoned) -> Result<Timestamp, String> {
     };
     let time = Timestamp(u64::try_from(exact.as_millisecond()).unwrap_or_default());
     if exact > now.timestamp() {
-        return Err(format!(
-            "{} is in the future: for an earlier day, add its date",
-            local(time)
-        ));
+        return Err(format!("{} is in the future: for an earlier day, add its date", local(time)));
     }
     Ok(time)
 }

@@ -10,8 +10,7 @@ use common::time::Timestamp;
 use serde_json::json;
 
 use super::orders::{
-    RestoreTarget, Service, ServiceRef, describe_time, make_temporary, restored, run_restore,
-    wait_until,
+    RestoreTarget, Service, ServiceRef, describe_time, make_temporary, restored, run_restore, wait_until,
 };
 use super::recover;
 use crate::connection::Connection;
@@ -58,25 +57,14 @@ impl DataSource<'_> {
         let (source, of) = self.service;
         let is_other = source.id != application.id || of.name != service.name;
         let mut request = RestoreRequest {
-            of: is_other.then(|| Origin {
-                application: source.id,
-                service: of.name.clone(),
-            }),
+            of: is_other.then(|| Origin { application: source.id, service: of.name.clone() }),
             copy: copy.cloned(),
             ..RestoreRequest::default()
         };
         if let Moment::Time(to) = self.moment {
-            connection.inform(&format!(
-                "Recovering `{}` as it was at {} ({}).",
-                of.name,
-                local(to),
-                ago(to)
-            ));
+            connection.inform(&format!("Recovering `{}` as it was at {} ({}).", of.name, local(to), ago(to)));
         }
-        let target = RestoreTarget {
-            application,
-            service: &service.name,
-        };
+        let target = RestoreTarget { application, service: &service.name };
         let backup = match self.moment {
             Moment::Backup(number) => number,
             moment if connection.supports(Feature::RestoreJobs, action).await? => {
@@ -87,16 +75,11 @@ impl DataSource<'_> {
                 return run_job(connection, target, &request, action).await;
             }
             Moment::Time(to) => recover::make_backup(connection, self.service, to).await?,
-            Moment::Present => {
-                make_temporary(connection, source.id, &of.name, BackupReason::Clone).await?
-            }
+            Moment::Present => make_temporary(connection, source.id, &of.name, BackupReason::Clone).await?,
         };
         request.backup = Some(backup);
         let after = run_restore(connection, target, &request, action).await;
-        Ok((
-            backup,
-            after.map_err(|error| name_data(error, Moment::Backup(backup)))?,
-        ))
+        Ok((backup, after.map_err(|error| name_data(error, Moment::Backup(backup)))?))
     }
 }
 
@@ -107,28 +90,13 @@ async fn run_job(
     request: &RestoreRequest,
     action: &str,
 ) -> CommandResult<(u64, ServiceView)> {
-    let (id, moment) = (
-        target.application.id,
-        request.to.map_or(Moment::Present, Moment::Time),
-    );
-    let accepted = connection
-        .change(&RESTORE, (id, target.service.clone()), request, action)
-        .await;
+    let (id, moment) = (target.application.id, request.to.map_or(Moment::Present, Moment::Time));
+    let accepted = connection.change(&RESTORE, (id, target.service.clone()), request, action).await;
     let job = accepted.map_err(|error| name_data(error, moment))?.job;
     let job = job.ok_or_else(|| CommandError::failed(action, "the cluster has named no job"))?;
     connection.inform(&format!("This is job {job}: `pm job abort {job}` ends it."));
-    let backup = follow(connection, job, action)
-        .await?
-        .story
-        .backup
-        .unwrap_or_default();
-    let after = wait_until(
-        connection,
-        ServiceRef::new(id, target.service),
-        action,
-        |_| true,
-    )
-    .await?;
+    let backup = follow(connection, job, action).await?.story.backup.unwrap_or_default();
+    let after = wait_until(connection, ServiceRef::new(id, target.service), action, |_| true).await?;
     Ok((backup, after))
 }
 
@@ -137,10 +105,7 @@ fn name_data(error: CommandError, moment: Moment) -> CommandError {
     if error.code != ProblemCode::ApprovalRequired || matches!(moment, Moment::Present) {
         return error;
     }
-    error.next(format!(
-        "then name the data for `pm service restore` with `{}`",
-        moment.flag()
-    ))
+    error.next(format!("then name the data for `pm service restore` with `{}`", moment.flag()))
 }
 
 /// Replaces the data of a service, and prints the result. `message` makes its beginning from the backup's number.

@@ -61,16 +61,7 @@ pub(crate) struct RestoreArguments {
 
 pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -> CommandResult {
     let action = format!("restore a service of `{}`", arguments.target.application);
-    let RestoreArguments {
-        target,
-        backup,
-        file,
-        to,
-        into,
-        swap,
-        all,
-        ..
-    } = arguments;
+    let RestoreArguments { target, backup, file, to, into, swap, all, .. } = arguments;
     if let Some(set) = all {
         return super::sets::restore(connection, &target.application, *set, arguments.yes).await;
     }
@@ -81,10 +72,7 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
         }
     }
     let (service, choice) = choose_data(connection, arguments, &action).await?;
-    let source = DataSource {
-        service: &service,
-        moment: choice.moment,
-    };
+    let source = DataSource { service: &service, moment: choice.moment };
     let into = arguments.into.as_ref().filter(|_| arguments.swap.is_none());
     let target = match into {
         None => service.clone(),
@@ -95,17 +83,10 @@ pub(super) async fn run(connection: &Connection, arguments: &RestoreArguments) -
     };
     if !arguments.yes {
         let (name, application) = (&target.1.name, &target.0.name);
-        let warning = format!(
-            "{} will replace the current data of `{name}` of `{application}`.",
-            choice.description
-        );
+        let warning = format!("{} will replace the current data of `{name}` of `{application}`.", choice.description);
         let into = into.map(|into| format!(" --into {into}"));
-        let command = format!(
-            "service restore {} {name} {}{}",
-            service.0.name,
-            choice.moment.flag(),
-            into.unwrap_or_default()
-        );
+        let command =
+            format!("service restore {} {name} {}{}", service.0.name, choice.moment.flag(), into.unwrap_or_default());
         let yes_command = command_with_yes(&command, &service.0.workspace);
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
@@ -133,20 +114,8 @@ async fn choose_data(
     if let Some(typed) = &arguments.to {
         let service = find(connection, &arguments.target, action).await?;
         let to = recover::time(connection, &service, typed).await?;
-        let description = format!(
-            "The data that `{}` had at {} ({})",
-            service.0.name,
-            local(to),
-            ago(to)
-        );
-        return Ok((
-            service,
-            ChosenData {
-                moment: Moment::Time(to),
-                description,
-                copy: None,
-            },
-        ));
+        let description = format!("The data that `{}` had at {} ({})", service.0.name, local(to), ago(to));
+        return Ok((service, ChosenData { moment: Moment::Time(to), description, copy: None }));
     }
     let (service, backup) = choose_backup(connection, arguments, action).await?;
     let chosen = ChosenData {
@@ -169,42 +138,20 @@ async fn recover_lost(
     arguments: &RestoreArguments,
     (application, service): &Service,
 ) -> CommandResult {
-    let (name, action) = (
-        &service.name,
-        format!("restore a service of `{}`", application.name),
-    );
+    let (name, action) = (&service.name, format!("restore a service of `{}`", application.name));
     if !arguments.yes {
-        let source = service
-            .sources()
-            .next()
-            .map_or_else(|| "its last backup".to_owned(), DataCopy::dated_name);
-        let warning = format!(
-            "The lost data of `{name}` of `{}` will be replaced with {source}.",
-            application.name
-        );
-        let yes_command = command_with_yes(
-            &format!("service restore {} {name}", application.name),
-            &application.workspace,
-        );
+        let source = service.sources().next().map_or_else(|| "its last backup".to_owned(), DataCopy::dated_name);
+        let warning = format!("The lost data of `{name}` of `{}` will be replaced with {source}.", application.name);
+        let yes_command =
+            command_with_yes(&format!("service restore {} {name}", application.name), &application.workspace);
         confirm::ask(&warning, name.as_str(), &action, &yes_command)?;
     }
-    let after = run_restore(
-        connection,
-        RestoreTarget {
-            application,
-            service: name,
-        },
-        &RestoreRequest::default(),
-        &action,
-    )
-    .await?;
+    let after =
+        run_restore(connection, RestoreTarget { application, service: name }, &RestoreRequest::default(), &action)
+            .await?;
     let source = restored(&after);
-    let backup = source.map_or_else(
-        || service.backups.first().map(|one| one.number),
-        |one| one.backup,
-    );
-    let result =
-        json!({ "backup": backup, "replaced": replaced(&after), "at": source.map(|one| one.at) });
+    let backup = source.map_or_else(|| service.backups.first().map(|one| one.number), |one| one.backup);
+    let result = json!({ "backup": backup, "replaced": replaced(&after), "at": source.map(|one| one.at) });
     connection.print(&result, |_| describe_restore(application, &after))
 }
 
@@ -226,10 +173,7 @@ async fn choose_backup(
         service = find(connection, target, action).await?;
     }
     let mut backups = service.1.backups.iter();
-    match backups
-        .find(|backup| wanted.is_none_or(|wanted| backup.number == wanted))
-        .cloned()
-    {
+    match backups.find(|backup| wanted.is_none_or(|wanted| backup.number == wanted)).cloned() {
         Some(backup) => Ok((service, backup)),
         None => {
             let (typed, name) = (typed_application(&service.0), &service.1.name);

@@ -15,21 +15,11 @@ use crate::terminal::suggestion::{command_with_yes, typed_application};
 
 pub(super) async fn back_up(connection: &Connection, name: &ApplicationName) -> CommandResult {
     let application = connection.application(name).await?;
-    let services = make_set(
-        connection,
-        &application,
-        SetRequest {
-            is_for_cluster: false,
-        },
-    )
-    .await?;
+    let services = make_set(connection, &application, SetRequest { is_for_cluster: false }).await?;
     connection.print(&services, |services| {
         let lines: Vec<String> = services.iter().map(describe_newest).collect();
         let backups = services.iter().flat_map(|service| &service.backups);
-        let set = backups
-            .filter_map(|backup| Some(backup.set?.number))
-            .max()
-            .unwrap_or_default();
+        let set = backups.filter_map(|backup| Some(backup.set?.number)).max().unwrap_or_default();
         format!(
             "{}\n`pm service restore {} --all={set}` restores them together.",
             lines.join("\n"),
@@ -46,22 +36,8 @@ pub(crate) async fn make_set(
 ) -> CommandResult<Vec<ServiceView>> {
     let action = format!("back up the services of `{}`", application.name);
     wait_for_backups(connection, application, &action).await?;
-    let accepted = connection
-        .client
-        .change(
-            &BACK_UP_SET,
-            application.id,
-            &request,
-            Some(&idempotency_key()?),
-        )
-        .await;
-    finish(
-        connection,
-        application,
-        &accepted.map_err(connection.failed(&action))?,
-        "back up",
-    )
-    .await
+    let accepted = connection.client.change(&BACK_UP_SET, application.id, &request, Some(&idempotency_key()?)).await;
+    finish(connection, application, &accepted.map_err(connection.failed(&action))?, "back up").await
 }
 
 pub(super) async fn restore(
@@ -74,63 +50,24 @@ pub(super) async fn restore(
     let name = &application.name;
     let action = format!("restore the services of `{name}`");
     if !is_confirmed {
-        let source = set.map_or_else(
-            || "The last complete set".to_owned(),
-            |set| format!("Set {set}"),
-        );
-        let command = format!(
-            "service restore {name} --all{}",
-            set.map(|set| format!("={set}")).unwrap_or_default()
-        );
+        let source = set.map_or_else(|| "The last complete set".to_owned(), |set| format!("Set {set}"));
+        let command = format!("service restore {name} --all{}", set.map(|set| format!("={set}")).unwrap_or_default());
         let warning = format!("{source} will replace the current databases and files of `{name}`.");
-        confirm::ask(
-            &warning,
-            name,
-            &action,
-            &command_with_yes(&command, &application.workspace),
-        )?;
+        confirm::ask(&warning, name, &action, &command_with_yes(&command, &application.workspace))?;
     }
     wait_for_backups(connection, &application, &action).await?;
-    let accepted = connection
-        .change(
-            &RESTORE_SET,
-            application.id,
-            &RestoreSetRequest { set },
-            &action,
-        )
-        .await?;
-    try_join_all(
-        accepted
-            .orders
-            .values()
-            .map(|order| show_job(connection, order.job, &action)),
-    )
-    .await?;
+    let accepted = connection.change(&RESTORE_SET, application.id, &RestoreSetRequest { set }, &action).await?;
+    try_join_all(accepted.orders.values().map(|order| show_job(connection, order.job, &action))).await?;
     let services = finish(connection, &application, &accepted, "restore").await?;
     connection.print(&services, |services| {
-        let lines: Vec<String> = services
-            .iter()
-            .map(|service| describe_restore(&application, service))
-            .collect();
-        format!(
-            "{}\nThe replaced data is kept for a week: `pm service show` lists it.",
-            lines.join("\n")
-        )
+        let lines: Vec<String> = services.iter().map(|service| describe_restore(&application, service)).collect();
+        format!("{}\nThe replaced data is kept for a week: `pm service show` lists it.", lines.join("\n"))
     })
 }
 
-async fn wait_for_backups(
-    connection: &Connection,
-    application: &ApplicationView,
-    action: &str,
-) -> CommandResult {
+async fn wait_for_backups(connection: &Connection, application: &ApplicationView, action: &str) -> CommandResult {
     for service in &application.services {
-        wait_for_backup(
-            connection,
-            ServiceRef::new(application.id, &service.name),
-            action,
-        )
-        .await?;
+        wait_for_backup(connection, ServiceRef::new(application.id, &service.name), action).await?;
     }
     Ok(())
 }
@@ -144,13 +81,7 @@ async fn finish(
 ) -> CommandResult<Vec<ServiceView>> {
     let outcomes = accepted.orders.iter().map(async |(service, order)| {
         let action = format!("{verb} `{service}` of `{}`", application.name);
-        follow(
-            connection,
-            ServiceRef::new(application.id, service),
-            order.clone(),
-            &action,
-        )
-        .await
+        follow(connection, ServiceRef::new(application.id, service), order.clone(), &action).await
     });
     join_all(outcomes).await.into_iter().collect()
 }

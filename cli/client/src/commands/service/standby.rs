@@ -51,33 +51,15 @@ impl StandbyProgress {
 /// Adds a standby and waits until it has a copy, or removes it.
 pub(super) async fn run(connection: &Connection, arguments: &StandbyArguments) -> CommandResult {
     let StandbyArguments { target, off } = arguments;
-    let action = format!(
-        "{} a standby for `{}`",
-        if *off { "remove" } else { "add" },
-        target.application
-    );
+    let action = format!("{} a standby for `{}`", if *off { "remove" } else { "add" }, target.application);
     let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     let body = StandbyRequest { wanted: !off };
-    connection
-        .change(&SET, (application.id, name.clone()), &body, &action)
-        .await?;
+    connection.change(&SET, (application.id, name.clone()), &body, &action).await?;
     let mut progress = StandbyProgress::default();
-    let has_ended =
-        |service: &ServiceView| progress.has_ended(service.standby.as_ref(), Instant::now());
-    let standby = wait_until(
-        connection,
-        ServiceRef::new(application.id, name),
-        &action,
-        has_ended,
-    )
-    .await?
-    .standby;
-    if let Some(reason) = standby
-        .as_ref()
-        .filter(|one| !one.has_copy())
-        .and_then(|one| one.trouble.clone())
-    {
+    let has_ended = |service: &ServiceView| progress.has_ended(service.standby.as_ref(), Instant::now());
+    let standby = wait_until(connection, ServiceRef::new(application.id, name), &action, has_ended).await?.standby;
+    if let Some(reason) = standby.as_ref().filter(|one| !one.has_copy()).and_then(|one| one.trouble.clone()) {
         let next = "the cluster keeps trying, and `pm service show` has the progress";
         return Err(CommandError::failed(action, reason).next(next));
     }
@@ -111,16 +93,8 @@ mod tests {
         let start = Instant::now();
         let mut progress = StandbyProgress::default();
 
-        let ended = [
-            (0, silent),
-            (4, None),
-            (10, silent),
-            (20, silent),
-            (25, silent),
-        ]
-        .map(|(second, problem)| {
-            progress.has_ended(Some(&joining(problem)), start + Duration::from_secs(second))
-        });
+        let ended = [(0, silent), (4, None), (10, silent), (20, silent), (25, silent)]
+            .map(|(second, problem)| progress.has_ended(Some(&joining(problem)), start + Duration::from_secs(second)));
 
         assert_eq!(ended, [false, false, false, false, true]);
     }

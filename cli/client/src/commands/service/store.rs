@@ -44,10 +44,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &StoreArguments) -> 
 }
 
 /// Changes where backups are kept, if the arguments ask for that. Returns the new bucket.
-pub(crate) async fn choose(
-    connection: &Connection,
-    arguments: &StoreArguments,
-) -> CommandResult<Option<Bucket>> {
+pub(crate) async fn choose(connection: &Connection, arguments: &StoreArguments) -> CommandResult<Option<Bucket>> {
     let action = "choose where backups are kept";
     let bucket = match (&arguments.bucket, &arguments.access_key) {
         (Some(url), Some(access_key)) => Some(Bucket {
@@ -60,9 +57,7 @@ pub(crate) async fn choose(
         _ => None,
     };
     if arguments.here || bucket.is_some() {
-        let request = BucketRequest {
-            bucket: bucket.clone(),
-        };
+        let request = BucketRequest { bucket: bucket.clone() };
         connection.change(&SET_BUCKET, (), &request, action).await?;
     }
     Ok(bucket)
@@ -70,9 +65,7 @@ pub(crate) async fn choose(
 
 /// Asks where backups are kept.
 pub(crate) async fn show(connection: &Connection) -> CommandResult<StoreOutput> {
-    let view = connection
-        .get(&BUCKET, (), "show where backups are kept")
-        .await?;
+    let view = connection.get(&BUCKET, (), "show where backups are kept").await?;
     // Pacemakers of an older release do not list unknown backups.
     let found = connection.client.get(&UNKNOWN, (), &NoQuery {}).await;
     let UnknownBackups { unknown, failures } = found.unwrap_or_default();
@@ -102,13 +95,10 @@ pub(crate) fn describe(stored: &StoreOutput) -> String {
     if stored.unknown.is_empty() {
         return location;
     }
-    let rows = stored.unknown.iter().map(|backup| {
-        vec![
-            ago(backup.at),
-            ByteSize(backup.size).to_string(),
-            backup.object.clone(),
-        ]
-    });
+    let rows = stored
+        .unknown
+        .iter()
+        .map(|backup| vec![ago(backup.at), ByteSize(backup.size).to_string(), backup.object.clone()]);
     format!(
         "{location}\n\nThe cluster does not know these backups in the bucket, and never deletes them.\nTo restore one, add it to its service: `pm service backup APPLICATION SERVICE --adopt OBJECT`.\n\n{}",
         table(&["MADE", "SIZE", "OBJECT"], rows)

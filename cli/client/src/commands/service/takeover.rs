@@ -31,20 +31,10 @@ pub(super) async fn run(connection: &Connection, arguments: &TakeoverArguments) 
     let mut services = waiting(&application);
     if target.service.is_some() || services.is_empty() {
         // If it cannot take over, the cluster says why.
-        let with_standby = application
-            .services
-            .iter()
-            .filter(|service| service.standby.is_some());
-        let likely = with_standby.min_by_key(|service| {
-            service
-                .standby
-                .as_ref()
-                .is_none_or(|standby| standby.trouble.is_none())
-        });
-        let name = target
-            .service
-            .as_ref()
-            .or_else(|| likely.map(|service| &service.name));
+        let with_standby = application.services.iter().filter(|service| service.standby.is_some());
+        let likely =
+            with_standby.min_by_key(|service| service.standby.as_ref().is_none_or(|standby| standby.trouble.is_none()));
+        let name = target.service.as_ref().or_else(|| likely.map(|service| &service.name));
         services = vec![choose(application.clone(), name, &action)?.1];
     }
     let warnings: Vec<String> = services.iter().filter_map(warning).collect();
@@ -63,12 +53,8 @@ pub(super) async fn run(connection: &Connection, arguments: &TakeoverArguments) 
         let service = ServiceRef::new(application.id, name);
         complete(connection, service, accepted, &action).await?;
     }
-    let standbys = services
-        .iter()
-        .filter_map(|one| Some((&one.name, one.standby.as_ref()?)));
-    let results = standbys
-        .clone()
-        .map(|(name, one)| json!({ "service": name, "node": one.node, "at": one.at }));
+    let standbys = services.iter().filter_map(|one| Some((&one.name, one.standby.as_ref()?)));
+    let results = standbys.clone().map(|(name, one)| json!({ "service": name, "node": one.node, "at": one.at }));
     connection.print(&json!({ "services": results.collect::<Vec<_>>() }), |_| {
         let lines = standbys.clone().filter_map(|(name, one)| {
             Some(format!(
@@ -84,8 +70,7 @@ pub(super) async fn run(connection: &Connection, arguments: &TakeoverArguments) 
 fn waiting(application: &ApplicationView) -> Vec<ServiceView> {
     let all = application.services.iter();
     let all = all.filter(|one| one.standby.as_ref().is_some_and(|one| one.awaits_takeover));
-    let (mut databases, directories): (Vec<_>, Vec<_>) =
-        all.cloned().partition(|one| one.server.is_some());
+    let (mut databases, directories): (Vec<_>, Vec<_>) = all.cloned().partition(|one| one.server.is_some());
     databases.extend(directories.into_iter().next());
     databases
 }
@@ -93,20 +78,12 @@ fn waiting(application: &ApplicationView) -> Vec<ServiceView> {
 fn warning(service: &ServiceView) -> Option<String> {
     let standby = service.standby.as_ref().filter(|one| one.awaits_takeover)?;
     let place = Some(format!("on node {}", standby.primary));
-    let backups = service
-        .backups
-        .iter()
-        .chain(service.earlier_files.iter().map(|files| &files.backup));
+    let backups = service.backups.iter().chain(service.earlier_files.iter().map(|files| &files.backup));
     let set_aside = backups.filter(|backup| backup.expires.is_some() && backup.location == place);
-    let set_aside: Vec<String> = set_aside
-        .map(|backup| format!("{} from {}", backup.origin(), ago(backup.data_time())))
-        .collect();
-    let left = (!set_aside.is_empty()).then(|| {
-        format!(
-            " This stays there until the machine is back: {}.",
-            set_aside.join(", ")
-        )
-    });
+    let set_aside: Vec<String> =
+        set_aside.map(|backup| format!("{} from {}", backup.origin(), ago(backup.data_time()))).collect();
+    let left = (!set_aside.is_empty())
+        .then(|| format!(" This stays there until the machine is back: {}.", set_aside.join(", ")));
     Some(format!(
         "The standby of `{}` has the data of {}; later writes will be missing. Workers and crons on node {} may continue until that machine is off.{}",
         service.name,

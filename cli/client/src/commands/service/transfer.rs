@@ -58,10 +58,7 @@ pub(crate) struct ImportArguments {
 
 /// Backs up the service that an import is about to change. A failure is only a warning, because scripts that import
 /// must keep working where backups do not, and an import may be what repairs the database.
-pub(super) async fn back_up_first(
-    connection: &Connection,
-    target: &ServiceTarget,
-) -> CommandResult {
+pub(super) async fn back_up_first(connection: &Connection, target: &ServiceTarget) -> CommandResult {
     let application = connection.application(&target.application).await?;
     let Some((service, _)) = select_service(&application, target) else {
         return Ok(());
@@ -124,18 +121,12 @@ pub(super) async fn import(connection: &Connection, target: &ServiceTarget) -> C
     };
     let service = match select_service(&application, target) {
         Some((service, kind)) if exported_data(kind) == ExportedData::All => service,
-        Some((service, kind))
-            if database(kind).is_some_and(|kind| kind.stages_imports) && is_dump(&peek_input()) =>
-        {
+        Some((service, kind)) if database(kind).is_some_and(|kind| kind.stages_imports) && is_dump(&peek_input()) => {
             let names = (application.id, service.name.clone());
-            return import_staged(connection, target, names.0, names.1)
-                .await
-                .map(|()| done());
+            return import_staged(connection, target, names.0, names.1).await.map(|()| done());
         }
         _ => {
-            return run_client(connection, target, ClientTask::Import)
-                .await
-                .map(|()| done());
+            return run_client(connection, target, ClientTask::Import).await.map(|()| done());
         }
     };
     let action = format!("import into `{}` of `{}`", service.name, application.name);
@@ -173,9 +164,7 @@ async fn import_staged(
         abandoned.await.unwrap_or_default();
         return Err(error);
     }
-    connection
-        .change(&imports::FINISH, import, &(), &action)
-        .await
+    connection.change(&imports::FINISH, import, &(), &action).await
 }
 
 /// The beginning of standard input, without consuming it; decompressed if necessary.
@@ -197,8 +186,7 @@ fn is_dump(head: &[u8]) -> bool {
     let text = decode(head).unwrap_or_else(|fault| fault.readable);
     let text = text.trim_start_matches('\u{feff}').trim_start();
     let position = |needle: &str| text.find(needle).unwrap_or(usize::MAX);
-    DUMPS.iter().any(|begins| text.starts_with(begins))
-        && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
+    DUMPS.iter().any(|begins| text.starts_with(begins)) && position("\nINSERT INTO ") >= position("\nCREATE TABLE ")
 }
 
 /// The content of a file or of standard input, as the body of a request.
@@ -222,32 +210,22 @@ pub(super) fn stream_of(mut input: impl io::Read + Send + 'static) -> Input {
             }
         }
     });
-    let chunks = stream::unfold(chunks, async |mut chunks| {
-        Some((chunks.recv().await?, chunks))
-    });
+    let chunks = stream::unfold(chunks, async |mut chunks| Some((chunks.recv().await?, chunks)));
     chunks.boxed()
 }
 
 /// The named service and its plugin; or the only database with a client that exports it, or the only other one if there
 /// is none.
-fn select_service<'a>(
-    application: &'a ApplicationView,
-    target: &ServiceTarget,
-) -> Option<(&'a ServiceView, &'a str)> {
+fn select_service<'a>(application: &'a ApplicationView, target: &ServiceTarget) -> Option<(&'a ServiceView, &'a str)> {
     let services = application.services.iter();
-    let mut services =
-        services.filter_map(|service| Some((service, service.kind.as_ref()?.as_str())));
+    let mut services = services.filter_map(|service| Some((service, service.kind.as_ref()?.as_str())));
     if let Some(name) = &target.service {
         return services.find(|(service, _)| service.name == *name);
     }
     let databases = services.filter(|(service, kind)| service.is_used && database(kind).is_some());
     let (others, databases): (Vec<_>, Vec<_>) =
         databases.partition(|(_, kind)| exported_data(kind) == ExportedData::All);
-    let candidates = if databases.is_empty() {
-        others
-    } else {
-        databases
-    };
+    let candidates = if databases.is_empty() { others } else { databases };
     match candidates[..] {
         [only] => Some(only),
         _ => None,
@@ -264,10 +242,7 @@ mod tests {
                     CREATE TABLE `a` (\n  `b` int\n);\nINSERT INTO `a` VALUES (1);\n";
         let rows = "-- MySQL dump 10.13  Distrib 8.0.36\n--\nINSERT INTO `a` VALUES (1);\n";
 
-        let windows: Vec<u8> = format!("\u{feff}{dump}")
-            .encode_utf16()
-            .flat_map(u16::to_le_bytes)
-            .collect();
+        let windows: Vec<u8> = format!("\u{feff}{dump}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let plain = "/*!40101 SET @OLD_CHARACTER_SET_CLIENT=@@CHARACTER_SET_CLIENT */;\n\
                      CREATE TABLE `a` (\n  `b` int\n);\n";
 

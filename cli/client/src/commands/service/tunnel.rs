@@ -41,12 +41,8 @@ pub(super) async fn run(connection: &Connection, arguments: &TunnelArguments) ->
     let failed = |reason: String| CommandError::failed(&action, reason);
     let application = connection.application(&target.application).await?;
     let client = &connection.client;
-    let url = url_of(client, application.id, target)
-        .await
-        .map_err(failed)?;
-    let tunnel = Tunnel::open(target, port.unwrap_or_default())
-        .await
-        .map_err(failed)?;
+    let url = url_of(client, application.id, target).await.map_err(failed)?;
+    let tunnel = Tunnel::open(target, port.unwrap_or_default()).await.map_err(failed)?;
     let url = with_address(&url, &tunnel.address.to_string());
     connection.print(&serde_json::json!({ "url": url }), |_| url.clone())?;
     connection.inform("The tunnel is open until you press Ctrl-C.");
@@ -63,30 +59,14 @@ pub(crate) struct Tunnel {
 
 impl Tunnel {
     /// Listens on a free port.
-    pub(crate) async fn to(
-        application: &ApplicationName,
-        service: &ServiceName,
-    ) -> Result<Self, String> {
-        Self::open(
-            &ServiceTarget {
-                application: application.clone(),
-                service: Some(service.clone()),
-            },
-            0,
-        )
-        .await
+    pub(crate) async fn to(application: &ApplicationName, service: &ServiceName) -> Result<Self, String> {
+        Self::open(&ServiceTarget { application: application.clone(), service: Some(service.clone()) }, 0).await
     }
 
     async fn open(target: &ServiceTarget, port: u16) -> Result<Self, String> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))
-            .await
-            .map_err(|error| error.to_string())?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|error| error.to_string())?;
         let address = listener.local_addr().map_err(|error| error.to_string())?;
-        Ok(Self {
-            address,
-            listener,
-            request: request(target, ClientTask::Connect),
-        })
+        Ok(Self { address, listener, request: request(target, ClientTask::Connect) })
     }
 
     /// Forwards connections. Returns only with the reason why it cannot accept more.
@@ -107,23 +87,14 @@ impl Tunnel {
 }
 
 /// Prints the option of `ssh` that opens the tunnel, because a session cannot listen on the user's machine.
-pub(crate) async fn explain_forwarding(
-    connection: &Connection,
-    arguments: &TunnelArguments,
-) -> CommandResult {
-    let action = format!(
-        "open a tunnel to a database of `{}`",
-        arguments.target.application
-    );
+pub(crate) async fn explain_forwarding(connection: &Connection, arguments: &TunnelArguments) -> CommandResult {
+    let action = format!("open a tunnel to a database of `{}`", arguments.target.application);
     let (application, service) = find(connection, &arguments.target, &action).await?;
     let url = url_of(&connection.client, application.id, &arguments.target).await;
     let url = url.map_err(|reason| CommandError::failed(action, reason))?;
     let port = arguments.port.unwrap_or(FORWARDED_PORT);
     let url = with_address(&url, &format!("127.0.0.1:{port}"));
-    let forward = format!(
-        "{port}:{}.{}.{}:1",
-        service.name, application.name, application.workspace
-    );
+    let forward = format!("{port}:{}.{}.{}:1", service.name, application.name, application.workspace);
     let result = serde_json::json!({ "url": url, "forward": forward });
     connection.print(&result, |_| {
         format!("Run `ssh` with the options `-N -L {forward}` instead of a command, and connect to:\n{url}")
@@ -131,11 +102,7 @@ pub(crate) async fn explain_forwarding(
 }
 
 /// The URL with which the application connects to a service.
-async fn url_of(
-    client: &Client,
-    application: ApplicationId,
-    target: &ServiceTarget,
-) -> Result<String, String> {
+async fn url_of(client: &Client, application: ApplicationId, target: &ServiceTarget) -> Result<String, String> {
     let url = output_of(client, application, request(target, ClientTask::Url)).await?;
     Ok(url.trim().to_owned())
 }
@@ -177,24 +144,16 @@ async fn run_command(
     let input = input.map(|chunk| Bytes::from(frame(FrameKind::Input, &chunk)));
     let end = stream::once(async { Bytes::from(frame(FrameKind::InputEnd, &[])) });
     // The command runs as long as the request.
-    let all = stream::once(async { begin })
-        .chain(input)
-        .chain(end)
-        .chain(stream::pending());
-    let answer = client
-        .stream(&RUN, application, Some(all.map(Ok).boxed()))
-        .await
-        .map_err(|error| error.to_string())?;
+    let all = stream::once(async { begin }).chain(input).chain(end).chain(stream::pending());
+    let answer =
+        client.stream(&RUN, application, Some(all.map(Ok).boxed())).await.map_err(|error| error.to_string())?;
     let mut answer = Box::pin(answer);
     let (mut frames, mut stderr) = (Frames::default(), Vec::new());
     while let Some(chunk) = answer.next().await {
         frames.push(&chunk.map_err(|error| error.to_string())?);
         while let Some((kind, content)) = frames.next_frame().map_err(|error| error.to_string())? {
             match kind {
-                FrameKind::Output => output
-                    .write_all(&content)
-                    .await
-                    .map_err(|error| error.to_string())?,
+                FrameKind::Output => output.write_all(&content).await.map_err(|error| error.to_string())?,
                 FrameKind::Errors => stderr.extend(content),
                 FrameKind::End => return result(&content, &stderr),
                 FrameKind::Begin | FrameKind::Input | FrameKind::InputEnd | FrameKind::Size => {}
@@ -229,9 +188,6 @@ mod tests {
     #[test]
     fn tunnel_url_points_to_this_machine() {
         let url = "postgres://shop:secret-A@db1:5432/shop";
-        assert_eq!(
-            with_address(url, "127.0.0.1:9"),
-            "postgres://shop:secret-A@127.0.0.1:9/shop"
-        );
+        assert_eq!(with_address(url, "127.0.0.1:9"), "postgres://shop:secret-A@127.0.0.1:9/shop");
     }
 }

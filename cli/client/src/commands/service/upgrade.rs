@@ -57,42 +57,19 @@ pub(super) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
     let (application, service) = find(connection, target, &action).await?;
     let name = &service.name;
     if !arguments.yes {
-        let to = arguments
-            .to
-            .map(|major| format!(" --to {major}"))
-            .unwrap_or_default();
+        let to = arguments.to.map(|major| format!(" --to {major}")).unwrap_or_default();
         let command = format!("service upgrade {} {name}{flag}{to}", application.name);
         let yes_command = command_with_yes(&command, &application.workspace);
-        confirm::ask(
-            &format!("`{name}` {warning}"),
-            name.as_str(),
-            &action,
-            &yes_command,
-        )?;
+        confirm::ask(&format!("`{name}` {warning}"), name.as_str(), &action, &yes_command)?;
     }
     let names = (application.id, name.clone());
     if arguments.delete_old {
-        connection
-            .change(&DELETE_OLD_DATA, names, &(), &action)
-            .await?;
-        return connection.print(&service.upgraded, |_| {
-            format!("Deleting the old data of `{name}`.")
-        });
+        connection.change(&DELETE_OLD_DATA, names, &(), &action).await?;
+        return connection.print(&service.upgraded, |_| format!("Deleting the old data of `{name}`."));
     }
-    let request = UpgradeRequest {
-        undo: arguments.undo,
-        to: arguments.to,
-    };
-    let accepted = connection
-        .change(&UPGRADE, names, &request, &action)
-        .await?;
-    follow(
-        connection,
-        ServiceRef::new(application.id, name),
-        accepted,
-        &action,
-    )
-    .await?;
+    let request = UpgradeRequest { undo: arguments.undo, to: arguments.to };
+    let accepted = connection.change(&UPGRADE, names, &request, &action).await?;
+    follow(connection, ServiceRef::new(application.id, name), accepted, &action).await?;
     let (_, upgraded) = find(connection, target, &action).await?;
     connection.print(&upgraded.upgraded, |upgraded| match upgraded {
         Some(upgrade) if *upgraded != service.upgraded => format!(

@@ -47,8 +47,7 @@ impl Screen {
         let lines = text.lines().take(usize::from(rows.max(2) - 1));
         // Overwrites the previous lines in place, to avoid flicker.
         let lines: String = lines.map(|line| format!("{line}\x1b[K\r\n")).collect();
-        write(&format!("\x1b[H{lines}\x1b[J"))
-            .map_err(|error| CommandError::file("show the statistics", &error))
+        write(&format!("\x1b[H{lines}\x1b[J")).map_err(|error| CommandError::file("show the statistics", &error))
     }
 
     /// Waits for the next refresh. Returns true if the user quit instead.

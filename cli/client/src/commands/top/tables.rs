@@ -11,15 +11,7 @@ use crate::commands::status::optional;
 use crate::terminal::output::table;
 
 /// The columns of every table.
-const METRICS: [&str; 7] = [
-    "REQUESTS/S",
-    "ERRORS/S",
-    "P95",
-    "IN/S",
-    "OUT/S",
-    "MEMORY",
-    "CPU",
-];
+const METRICS: [&str; 7] = ["REQUESTS/S", "ERRORS/S", "P95", "IN/S", "OUT/S", "MEMORY", "CPU"];
 
 pub(super) fn applications(statistics: &Statistics) -> String {
     if statistics.series.is_empty() {
@@ -57,11 +49,7 @@ pub(super) fn nodes(statistics: &NodeStatistics) -> String {
     all.sort_by_key(|series| (Reverse(last(series).cpu_milli), series.node));
     let header = ["NODE", "NAME", "CPU", "CORES", "MEMORY", "DISK FREE"];
     let rows = all.into_iter().map(|series| {
-        let NodePoint {
-            cpu_milli,
-            memory,
-            disk_free,
-        } = last(series);
+        let NodePoint { cpu_milli, memory, disk_free } = last(series);
         let known = |text: String| optional(cpu_milli.map(|_| text).as_ref());
         let share = cpu_milli.unwrap_or(0).saturating_mul(100) / series.cores_milli.max(1);
         vec![
@@ -69,16 +57,8 @@ pub(super) fn nodes(statistics: &NodeStatistics) -> String {
             series.name.clone(),
             known(format!("{share} %")),
             (series.cores_milli / 1000).to_string(),
-            known(format!(
-                "{} of {}",
-                ByteSize(memory),
-                ByteSize(series.memory_size)
-            )),
-            known(format!(
-                "{} of {}",
-                ByteSize(disk_free),
-                ByteSize(series.disk_size)
-            )),
+            known(format!("{} of {}", ByteSize(memory), ByteSize(series.memory_size))),
+            known(format!("{} of {}", ByteSize(disk_free), ByteSize(series.disk_size))),
         ]
     });
     table(&header, rows) + &silent_notice(&statistics.silent)
@@ -130,9 +110,7 @@ fn silent_notice(nodes: &[NodeId]) -> String {
     }
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let nodes = nodes.join(", ");
-    format!(
-        "without data of these nodes, which do not respond: {nodes}; `pm node list` shows their state\n"
-    )
+    format!("without data of these nodes, which do not respond: {nodes}; `pm node list` shows their state\n")
 }
 
 #[cfg(test)]

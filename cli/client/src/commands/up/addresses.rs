@@ -22,10 +22,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Finds an address of each family for each server: a given one, the one that `ssh` uses, or a public one of its own.
 pub(super) async fn find(servers: &mut [Server<'_>], arguments: &UpArguments) -> CommandResult {
     if servers.len() > 1 && !arguments.public_address.is_empty() {
-        return Err(
-            CommandError::usage(ACTION, "--public-address is for a single server")
-                .next("leave it out, and correct the addresses afterwards with `pm node address`"),
-        );
+        return Err(CommandError::usage(ACTION, "--public-address is for a single server")
+            .next("leave it out, and correct the addresses afterwards with `pm node address`"));
     }
     for server in servers {
         let mut found = resolve(server.host()).await;
@@ -35,21 +33,10 @@ pub(super) async fn find(servers: &mut [Server<'_>], arguments: &UpArguments) ->
         if found.is_empty() {
             found = resolve(&server.facts.address).await;
         }
-        found.extend(
-            server
-                .facts
-                .outgoing
-                .iter()
-                .filter(|address| !is_private(**address)),
-        );
+        found.extend(server.facts.outgoing.iter().filter(|address| !is_private(**address)));
         server.public = choose(&arguments.public_address, found);
-        let may_ask =
-            is_guess && server.facts.node.is_none() && arguments.public_address.is_empty();
-        if let Some(own) = server
-            .public
-            .first()
-            .filter(|own| may_ask && is_private(**own))
-        {
+        let may_ask = is_guess && server.facts.node.is_none() && arguments.public_address.is_empty();
+        if let Some(own) = server.public.first().filter(|own| may_ask && is_private(**own)) {
             server.public = choose(&[ask(*own)?], server.public.clone());
         }
     }
@@ -59,13 +46,7 @@ pub(super) async fn find(servers: &mut [Server<'_>], arguments: &UpArguments) ->
 /// The best address of each family, IPv4 first: a given one, or else a public one. `ssh` may use a VPN.
 fn choose(given: &[IpAddr], mut found: Vec<IpAddr>) -> Vec<IpAddr> {
     found.extend(given);
-    found.sort_by_key(|address| {
-        (
-            address.is_ipv6(),
-            !given.contains(address),
-            is_private(*address),
-        )
-    });
+    found.sort_by_key(|address| (address.is_ipv6(), !given.contains(address), is_private(*address)));
     found.dedup_by_key(|address| address.is_ipv6());
     found
 }
@@ -79,14 +60,10 @@ fn ask(own: IpAddr) -> CommandResult<IpAddr> {
         "The server's address {own} is private. If visitors reach it at another one, type that; otherwise, press Enter:"
     ));
     let mut answer = String::new();
-    io::stdin()
-        .read_line(&mut answer)
-        .map_err(|error| CommandError::file(ACTION, &error))?;
+    io::stdin().read_line(&mut answer).map_err(|error| CommandError::file(ACTION, &error))?;
     match answer.trim() {
         "" => Ok(own),
-        text => text
-            .parse()
-            .map_err(|_| CommandError::usage(ACTION, format!("`{text}` is not an IP address"))),
+        text => text.parse().map_err(|_| CommandError::usage(ACTION, format!("`{text}` is not an IP address"))),
     }
 }
 
@@ -97,26 +74,16 @@ pub(super) async fn record(
     arguments: &UpArguments,
 ) -> CommandResult {
     let client = &connection.client;
-    let (nodes, status) = tokio::try_join!(client.nodes(), client.cluster_status())
-        .map_err(connection.failed(ACTION))?;
-    for server in servers
-        .iter_mut()
-        .filter(|_| status.protocol.supports(Feature::PublicAddresses))
-    {
+    let (nodes, status) =
+        tokio::try_join!(client.nodes(), client.cluster_status()).map_err(connection.failed(ACTION))?;
+    for server in servers.iter_mut().filter(|_| status.protocol.supports(Feature::PublicAddresses)) {
         let facts = server.facts.node.as_ref();
-        let Some(node) = nodes
-            .iter()
-            .find(|node| facts.is_some_and(|facts| facts.id == node.id))
-        else {
+        let Some(node) = nodes.iter().find(|node| facts.is_some_and(|facts| facts.id == node.id)) else {
             continue;
         };
         if node.public_addresses.is_empty() || !arguments.public_address.is_empty() {
-            let body = PublicAddresses {
-                addresses: server.public.clone(),
-            };
-            connection
-                .change(&SET_ADDRESSES, node.id, &body, SET_ADDRESSES.action)
-                .await?;
+            let body = PublicAddresses { addresses: server.public.clone() };
+            connection.change(&SET_ADDRESSES, node.id, &body, SET_ADDRESSES.action).await?;
         } else {
             server.public.clone_from(&node.public_addresses);
         }
@@ -126,12 +93,7 @@ pub(super) async fn record(
 
 pub(super) async fn resolve(host: &str) -> Vec<IpAddr> {
     let found = timeout(LOOKUP_TIMEOUT, lookup_host((host, 0))).await;
-    found
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|address| address.ip())
-        .collect()
+    found.into_iter().flatten().flatten().map(|address| address.ip()).collect()
 }
 
 #[cfg(test)]
@@ -140,8 +102,8 @@ mod tests {
 
     #[test]
     fn given_addresses_come_before_public_ones_and_those_before_a_vpn() {
-        let [vpn, ipv6, public, given] = ["100.64.0.1", "2001:db8::7", "203.0.113.7", "10.0.0.1"]
-            .map(|text| text.parse().unwrap());
+        let [vpn, ipv6, public, given] =
+            ["100.64.0.1", "2001:db8::7", "203.0.113.7", "10.0.0.1"].map(|text| text.parse().unwrap());
         assert_eq!(choose(&[], vec![vpn, ipv6, public]), [public, ipv6]);
         assert_eq!(choose(&[given], vec![vpn, ipv6, public]), [given, ipv6]);
     }

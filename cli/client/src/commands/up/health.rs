@@ -29,17 +29,9 @@ pub(super) struct ClusterHealth {
 impl ClusterHealth {
     pub(super) async fn read(connection: &Connection, action: &str) -> CommandResult<Self> {
         let client = &connection.client;
-        let read = tokio::try_join!(
-            client.cluster_status(),
-            client.nodes(),
-            client.applications(None, None)
-        );
+        let read = tokio::try_join!(client.cluster_status(), client.nodes(), client.applications(None, None));
         let (status, nodes, applications) = read.map_err(connection.failed(action))?;
-        Ok(Self {
-            status,
-            nodes,
-            applications,
-        })
+        Ok(Self { status, nodes, applications })
     }
 
     pub(super) fn is_pacemaker(&self, node: NodeId) -> bool {
@@ -52,13 +44,8 @@ impl ClusterHealth {
             return Some("the cluster has no leader".to_owned());
         }
         let mut members = self.status.members.iter();
-        if let Some(member) =
-            members.find(|one| !one.is_reachable || one.lag.is_some_and(|lag| lag > LAG_MAX))
-        {
-            return Some(format!(
-                "the pacemaker of node {} is unreachable or behind",
-                member.node
-            ));
+        if let Some(member) = members.find(|one| !one.is_reachable || one.lag.is_some_and(|lag| lag > LAG_MAX)) {
+            return Some(format!("the pacemaker of node {} is unreachable or behind", member.node));
         }
         let is_down = |node: &&Node| matches!(node.state, NodeState::Down | NodeState::Stopped);
         if let Some(node) = self.nodes.iter().find(is_down) {
@@ -67,12 +54,8 @@ impl ClusterHealth {
         self.types().find_map(|(name, now)| {
             // Someone may have scaled it down in the meantime.
             let expected = (*before.get(&name)?).min(usize::try_from(now.quantity).ok()?);
-            (healthy(now) < expected).then(|| {
-                format!(
-                    "{name} has {} healthy instances, but had {expected}",
-                    healthy(now)
-                )
-            })
+            (healthy(now) < expected)
+                .then(|| format!("{name} has {} healthy instances, but had {expected}", healthy(now)))
         })
     }
 
@@ -80,8 +63,7 @@ impl ClusterHealth {
     pub(super) fn regression_after_reboot(&self, before: &Self) -> Option<String> {
         let earlier = before.takeover_obstacles();
         let mut obstacles = self.takeover_obstacles().into_iter();
-        self.regression_since(&before.instances())
-            .or_else(|| obstacles.find(|obstacle| !earlier.contains(obstacle)))
+        self.regression_since(&before.instances()).or_else(|| obstacles.find(|obstacle| !earlier.contains(obstacle)))
     }
 
     fn takeover_obstacles(&self) -> Vec<String> {
@@ -106,30 +88,21 @@ impl ClusterHealth {
 
     fn types(&self) -> impl Iterator<Item = (String, &InstanceTypeView)> {
         self.applications.iter().flat_map(|application| {
-            let name = |of: &InstanceTypeView| {
-                format!(
-                    "`{}` of `{}/{}`",
-                    of.name, application.workspace, application.name
-                )
-            };
+            let name =
+                |of: &InstanceTypeView| format!("`{}` of `{}/{}`", of.name, application.workspace, application.name);
             current_types(application).map(move |of| (name(of), of))
         })
     }
 }
 
 fn current_types(application: &ApplicationView) -> impl Iterator<Item = &InstanceTypeView> {
-    let current = application
-        .versions
-        .iter()
-        .filter(|version| version.is_current);
+    let current = application.versions.iter().filter(|version| version.is_current);
     current.flat_map(|version| &version.instance_types)
 }
 
 fn healthy(instance_type: &InstanceTypeView) -> usize {
     let is_healthy = |one: &&InstanceView| {
-        one.state == InstanceState::Running
-            && one.unready.is_none()
-            && one.unreachable_from.is_empty()
+        one.state == InstanceState::Running && one.unready.is_none() && one.unreachable_from.is_empty()
     };
     instance_type.instances.iter().filter(is_healthy).count()
 }

@@ -28,46 +28,26 @@ pub(super) struct FirstPacemaker<'a> {
 
 impl<'a> FirstPacemaker<'a> {
     /// Finds it, and checks that its API can be reached.
-    pub(super) async fn find(
-        servers: &'a [Server<'a>],
-        global: &'a GlobalArguments,
-    ) -> CommandResult<Self> {
-        let mut nodes = servers
-            .iter()
-            .filter_map(|server| Some((server, server.facts.node.as_ref()?)));
+    pub(super) async fn find(servers: &'a [Server<'a>], global: &'a GlobalArguments) -> CommandResult<Self> {
+        let mut nodes = servers.iter().filter_map(|server| Some((server, server.facts.node.as_ref()?)));
         let (server, node) = nodes.find(|(_, node)| node.is_pacemaker()).ok_or_else(|| {
-            CommandError::usage(ACTION, "none of these machines is a pacemaker")
-                .next("name one too, or use --add")
+            CommandError::usage(ACTION, "none of these machines is a pacemaker").next("name one too, or use --add")
         })?;
         ports::check_api(server, node).await?;
-        let api = Endpoint {
-            host: server.host().to_owned(),
-            port: node.api_port,
-        };
-        Ok(Self {
-            server,
-            node,
-            url: format!("https://{api}"),
-            global,
-        })
+        let api = Endpoint { host: server.host().to_owned(), port: node.api_port };
+        Ok(Self { server, node, url: format!("https://{api}"), global })
     }
 
     /// Logs in, with a new token unless the present login works.
     pub(super) async fn log_in(&self) -> CommandResult<Connection> {
         let (url, authority) = (&self.url, &self.node.authority);
         let mut logins = Logins::load()?;
-        if let Some(login) = logins
-            .get(url)
-            .filter(|login| login.authority.as_ref() == Some(authority))
-        {
+        if let Some(login) = logins.get(url).filter(|login| login.authority.as_ref() == Some(authority)) {
             let connection = self.connect(&login.token)?;
             // Only administrators may do this, and only a refusal is a reason for another token.
             let allowed = connection.client.get(&users::LIST, (), &NoQuery {}).await;
-            if !allowed.is_err_and(|error| {
-                error
-                    .problem()
-                    .is_some_and(|problem| [401, 403].contains(&problem.status))
-            }) {
+            if !allowed.is_err_and(|error| error.problem().is_some_and(|problem| [401, 403].contains(&problem.status)))
+            {
                 logins.choose(url, None);
                 logins.save()?;
                 return Ok(connection);
@@ -91,15 +71,8 @@ impl<'a> FirstPacemaker<'a> {
     }
 
     fn connect(&self, token: &str) -> CommandResult<Connection> {
-        let access = Access {
-            authority: Some(self.node.authority.clone()),
-            ..Access::plain(&self.url, token)
-        };
-        Connection::to(
-            access,
-            self.global.workspace.clone(),
-            Output::new(self.global.format),
-        )
+        let access = Access { authority: Some(self.node.authority.clone()), ..Access::plain(&self.url, token) };
+        Connection::to(access, self.global.workspace.clone(), Output::new(self.global.format))
     }
 }
 

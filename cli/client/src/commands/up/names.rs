@@ -3,9 +3,7 @@
 use std::net::IpAddr;
 
 use clap::ValueEnum;
-use common::api::certificates::{
-    AuthorityRequest, CertificatesView, LIST, NewAuthority, SET_AUTHORITY,
-};
+use common::api::certificates::{AuthorityRequest, CertificatesView, LIST, NewAuthority, SET_AUTHORITY};
 use common::api::cluster::FORGET_HOSTNAME;
 use common::id::HostPattern;
 use common::routing_table::API_LABEL;
@@ -38,11 +36,7 @@ pub(super) fn service_of<'a>(hostname: &str, arguments: &'a UpArguments) -> Opti
     services.find(|service| hostname.ends_with(&format!(".{service}")))
 }
 
-fn hostname_under(
-    service: &str,
-    server: &Server<'_>,
-    arguments: &UpArguments,
-) -> CommandResult<HostPattern> {
+fn hostname_under(service: &str, server: &Server<'_>, arguments: &UpArguments) -> CommandResult<HostPattern> {
     if let Some(domain) = &arguments.domain {
         return Ok(domain.clone());
     }
@@ -62,37 +56,22 @@ pub(super) async fn configure(
     arguments: &UpArguments,
 ) -> CommandResult<String> {
     let client = &connection.client;
-    let mut current = client
-        .cluster()
-        .await
-        .map_err(connection.failed(ACTION))?
-        .hostname;
-    let is_alone = client
-        .nodes()
-        .await
-        .map_err(connection.failed(ACTION))?
-        .len()
-        == 1;
+    let mut current = client.cluster().await.map_err(connection.failed(ACTION))?.hostname;
+    let is_alone = client.nodes().await.map_err(connection.failed(ACTION))?.len() == 1;
     let service = service_of(&current, arguments);
-    let has_moved = (arguments.restore.is_some()
-        || is_alone && !arguments.public_address.is_empty())
-        && service.is_some();
+    let has_moved =
+        (arguments.restore.is_some() || is_alone && !arguments.public_address.is_empty()) && service.is_some();
     if arguments.domain.is_some() || has_moved {
         let wanted = hostname_under(service.unwrap_or(DEFAULT_SERVICE), first, arguments)?;
         if wanted.as_str() != current {
             cluster::hostname::set(connection, &wanted).await?;
-            connection.inform(&format!(
-                "changed the hostname to {wanted}; names under {current} keep their routes"
-            ));
+            connection.inform(&format!("changed the hostname to {wanted}; names under {current} keep their routes"));
             current = wanted.to_string();
         }
     }
     let authority = certificates(connection).await?.authority;
     let directory = authority.as_ref().map(|one| one.directory.as_deref());
-    let applications = client
-        .applications(None, None)
-        .await
-        .map_err(connection.failed(ACTION))?;
+    let applications = client.applications(None, None).await.map_err(connection.failed(ACTION))?;
     // A cluster that is in use keeps what its administrator chose, even none.
     let needs_change = match arguments.certificates {
         Some(AuthorityName::Letsencrypt) => directory != Some(Some(LETS_ENCRYPT)),
@@ -134,28 +113,16 @@ pub(super) async fn escape_quota(
     forgotten.map(|()| Some(other))
 }
 
-async fn set_authority(
-    connection: &Connection,
-    first: &Server<'_>,
-    arguments: &UpArguments,
-) -> CommandResult {
-    let is_private = first
-        .public
-        .first()
-        .copied()
-        .is_some_and(common::network::is_private);
+async fn set_authority(connection: &Connection, first: &Server<'_>, arguments: &UpArguments) -> CommandResult {
+    let is_private = first.public.first().copied().is_some_and(common::network::is_private);
     // A domain may lead through NAT to a private address.
-    let default = if is_private && arguments.domain.is_none() {
-        AuthorityName::Cluster
-    } else {
-        AuthorityName::Letsencrypt
-    };
+    let default =
+        if is_private && arguments.domain.is_none() { AuthorityName::Cluster } else { AuthorityName::Letsencrypt };
     let authority = match arguments.certificates.unwrap_or(default) {
         AuthorityName::None => None,
         AuthorityName::Cluster => Some(NewAuthority::Cluster {}),
         AuthorityName::Letsencrypt => {
-            connection
-                .inform("requesting certificates from Let's Encrypt, under its terms of service");
+            connection.inform("requesting certificates from Let's Encrypt, under its terms of service");
             Some(NewAuthority::Acme {
                 directory: LETS_ENCRYPT.to_owned(),
                 email: arguments.email.clone(),
@@ -166,9 +133,7 @@ async fn set_authority(
         }
     };
     let request = AuthorityRequest { authority };
-    connection
-        .change(&SET_AUTHORITY, (), &request, SET_AUTHORITY.action)
-        .await
+    connection.change(&SET_AUTHORITY, (), &request, SET_AUTHORITY.action).await
 }
 
 pub(super) async fn certificates(connection: &Connection) -> CommandResult<CertificatesView> {

@@ -20,16 +20,11 @@ const PROBES_MAX: u32 = 3;
 pub(super) async fn check_api(server: &Server<'_>, node: &NodeFacts) -> CommandResult {
     let port = node.api_port;
     for _ in 0..PROBES_MAX {
-        if find_blocked(vec![(server.host().to_owned(), port)])
-            .await
-            .is_empty()
-        {
+        if find_blocked(vec![(server.host().to_owned(), port)]).await.is_empty() {
             return Ok(());
         }
     }
-    let commands = [(port, port)]
-        .into_iter()
-        .chain(public_ports(node).into_iter().map(|port| (port, port)));
+    let commands = [(port, port)].into_iter().chain(public_ports(node).into_iter().map(|port| (port, port)));
     let commands = commands.map(|ports| server.facts.firewall.how_to_open(ports, None));
     Err(firewall_error(&[format!(
         "A firewall blocks port {port} of {server}. Open it and the public ports there:\n{}",
@@ -46,11 +41,7 @@ pub(super) fn check_pacemakers(server: &Server<'_>, pacemakers: &[Node]) -> Comm
         format!("{server} cannot reach port {port} of {host}. Allow it from {from} in the firewall there.")
     });
     let lines: Vec<String> = lines.collect();
-    if lines.is_empty() {
-        Ok(())
-    } else {
-        Err(firewall_error(&lines))
-    }
+    if lines.is_empty() { Ok(()) } else { Err(firewall_error(&lines)) }
 }
 
 /// Fails unless the servers reach the API and the instances of every node.
@@ -63,54 +54,30 @@ pub(super) async fn check_between(
     nodes.retain(|node| !lost.contains(&node.id.0));
     let mut lines = Vec::new();
     for node in nodes.iter().filter(|_| nodes.len() > 1) {
-        let known = servers.iter().find_map(|server| {
-            Some((
-                server,
-                server.facts.node.as_ref().filter(|one| one.id == node.id)?,
-            ))
-        });
+        let known = servers
+            .iter()
+            .find_map(|server| Some((server, server.facts.node.as_ref().filter(|one| one.id == node.id)?)));
         if known.is_none() && node.state == NodeState::Down {
             continue;
         }
-        let (first, last) = known.map_or_else(
-            || common::node_settings::DEFAULT_PORTS.into_inner(),
-            |(_, facts)| facts.instance_ports,
-        );
+        let (first, last) =
+            known.map_or_else(|| common::node_settings::DEFAULT_PORTS.into_inner(), |(_, facts)| facts.instance_ports);
         let firewall = known.map_or(&Firewall::Elsewhere, |(server, _)| &server.facts.firewall);
         let has_heart = node.description.roles.contains(&Role::Heart);
         let instances = has_heart.then(|| (node.description.address.to_string(), last));
         let addresses: Vec<_> = api_of(node).into_iter().chain(instances).collect();
         let mut commands = Vec::new();
-        for other in servers
-            .iter()
-            .filter(|one| one.facts.node.as_ref().is_some_and(|one| one.id != node.id))
-        {
-            let closed: Vec<(String, u16)> = other.run_step(&Step::Probe {
-                addresses: addresses.clone(),
-            })?;
-            let ranges = closed
-                .iter()
-                .map(|(_, port)| (if *port == last { first } else { *port }, *port));
-            commands.extend(
-                ranges.map(|ports| firewall.how_to_open(ports, Some(&other.facts.address))),
-            );
+        for other in servers.iter().filter(|one| one.facts.node.as_ref().is_some_and(|one| one.id != node.id)) {
+            let closed: Vec<(String, u16)> = other.run_step(&Step::Probe { addresses: addresses.clone() })?;
+            let ranges = closed.iter().map(|(_, port)| (if *port == last { first } else { *port }, *port));
+            commands.extend(ranges.map(|ports| firewall.how_to_open(ports, Some(&other.facts.address))));
         }
         if !commands.is_empty() {
-            let name = known.map_or_else(
-                || node.description.name.clone(),
-                |(server, _)| server.to_string(),
-            );
-            lines.push(format!(
-                "A firewall keeps other machines from {name}. Open it there:\n{}",
-                indented(commands)
-            ));
+            let name = known.map_or_else(|| node.description.name.clone(), |(server, _)| server.to_string());
+            lines.push(format!("A firewall keeps other machines from {name}. Open it there:\n{}", indented(commands)));
         }
     }
-    if lines.is_empty() {
-        Ok(())
-    } else {
-        Err(firewall_error(&lines))
-    }
+    if lines.is_empty() { Ok(()) } else { Err(firewall_error(&lines)) }
 }
 
 /// Prints what visitors need before they can reach each server.
@@ -120,26 +87,16 @@ pub(super) async fn advise(servers: &[Server<'_>], hostname: &str, progress: &Pr
             continue;
         };
         let firewall = &server.facts.firewall;
-        let mut closed: Vec<_> = public_ports(node)
-            .into_iter()
-            .map(|port| (server.host().to_owned(), port))
-            .collect();
+        let mut closed: Vec<_> = public_ports(node).into_iter().map(|port| (server.host().to_owned(), port)).collect();
         let mut finding = "has a firewall, so unless these ports are open, run";
         // A machine's connections to itself do not pass its firewall.
         if server.destination().is_some() || *firewall == Firewall::Elsewhere {
-            (closed, finding) = (
-                find_blocked(closed).await,
-                "is behind a firewall that blocks visitors, so run this there",
-            );
+            (closed, finding) =
+                (find_blocked(closed).await, "is behind a firewall that blocks visitors, so run this there");
         }
         if !closed.is_empty() {
-            let commands = closed
-                .iter()
-                .map(|(_, port)| firewall.how_to_open((*port, *port), None));
-            progress.line(&format!(
-                "notice: {server} {finding}:\n{}",
-                indented(commands)
-            ));
+            let commands = closed.iter().map(|(_, port)| firewall.how_to_open((*port, *port), None));
+            progress.line(&format!("notice: {server} {finding}:\n{}", indented(commands)));
         }
         if node.roles.contains(&Role::Router) && node.http_port != 80 {
             let port = node.http_port;
@@ -188,14 +145,10 @@ pub(super) fn api_of(node: &Node) -> Option<(String, u16)> {
 }
 
 fn indented(lines: impl IntoIterator<Item = String>) -> String {
-    let lines: Vec<String> = lines
-        .into_iter()
-        .map(|line| format!("    {line}"))
-        .collect();
+    let lines: Vec<String> = lines.into_iter().map(|line| format!("    {line}")).collect();
     lines.join("\n")
 }
 
 fn firewall_error(findings: &[String]) -> CommandError {
-    CommandError::new(code::UNREACHABLE, ACTION, findings.join("\n"))
-        .next("open the ports, and run this command again")
+    CommandError::new(code::UNREACHABLE, ACTION, findings.join("\n")).next("open the ports, and run this command again")
 }

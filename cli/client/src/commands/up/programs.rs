@@ -46,10 +46,7 @@ impl ServerPrograms {
     /// Uses the release that the user names, or that was named when this program was built, or its own directory.
     pub(super) fn new() -> io::Result<Self> {
         let named = env::var("PM_DOWNLOAD_URL").ok();
-        let mut releases = named
-            .as_deref()
-            .into_iter()
-            .chain(option_env!("PM_DOWNLOAD_URL"));
+        let mut releases = named.as_deref().into_iter().chain(option_env!("PM_DOWNLOAD_URL"));
         Ok(match releases.find(|release| !release.is_empty()) {
             Some(release) => Self::at(release),
             None => Self::at(&env::current_exe()?.with_file_name("").to_string_lossy()),
@@ -57,10 +54,7 @@ impl ServerPrograms {
     }
 
     fn at(release: &str) -> Self {
-        Self {
-            release: release.trim_end_matches('/').to_owned(),
-            by_architecture: Mutex::default(),
-        }
+        Self { release: release.trim_end_matches('/').to_owned(), by_architecture: Mutex::default() }
     }
 
     /// The program for an architecture as `uname -m` prints it. Fetches only its checksum.
@@ -69,36 +63,23 @@ impl ServerPrograms {
         if let Some(program) = known.get(architecture) {
             return Ok(Arc::clone(program));
         }
-        let (location, digest) =
-            if Program::current().server.is_some() && architecture == env::consts::ARCH {
-                (
-                    CURRENT_EXE.to_owned(),
-                    Digest::of(&read(CURRENT_EXE).await?),
-                )
-            } else {
-                let name = format!("pm-linux-{architecture}");
-                (
-                    format!("{}/{name}", self.release),
-                    self.checksum(&name).await?,
-                )
-            };
-        let program = Arc::new(ServerProgram {
-            location,
-            digest,
-            bytes: OnceCell::new(),
-        });
+        let (location, digest) = if Program::current().server.is_some() && architecture == env::consts::ARCH {
+            (CURRENT_EXE.to_owned(), Digest::of(&read(CURRENT_EXE).await?))
+        } else {
+            let name = format!("pm-linux-{architecture}");
+            (format!("{}/{name}", self.release), self.checksum(&name).await?)
+        };
+        let program = Arc::new(ServerProgram { location, digest, bytes: OnceCell::new() });
         known.insert(architecture.to_owned(), Arc::clone(&program));
         Ok(program)
     }
 
     async fn checksum(&self, name: &str) -> CommandResult<Digest> {
         let location = format!("{}/{CHECKSUMS}", self.release);
-        let digest = String::from_utf8_lossy(&read(&location).await?)
-            .lines()
-            .find_map(|line| {
-                let digest = line.strip_suffix(name)?.trim_end_matches([' ', '*']);
-                digest.parse().ok()
-            });
+        let digest = String::from_utf8_lossy(&read(&location).await?).lines().find_map(|line| {
+            let digest = line.strip_suffix(name)?.trim_end_matches([' ', '*']);
+            digest.parse().ok()
+        });
         digest.ok_or_else(|| failed(&location, &format!("it does not list {name}")))
     }
 }
@@ -198,11 +179,9 @@ mod tests {
         fs::write(directory.path().join("pm-linux-aarch64"), "damaged").unwrap();
         fs::remove_file(directory.path().join("pm-linux-x86_64")).unwrap();
 
-        for (architecture, reason) in [
-            ("aarch64", "wrong checksum"),
-            ("x86_64", "No such file"),
-            ("riscv64", "does not list pm-linux-riscv64"),
-        ] {
+        for (architecture, reason) in
+            [("aarch64", "wrong checksum"), ("x86_64", "No such file"), ("riscv64", "does not list pm-linux-riscv64")]
+        {
             let error = fetch(&programs, architecture).await.unwrap_err();
 
             assert!(error.reason.contains(reason), "{error}");

@@ -111,7 +111,8 @@ fn check_remote(server: &Server<'_>) -> CommandResult {
         return Ok(());
     }
     let reason = format!("this command runs on {server}, so it could not wait for that reboot");
-    Err(CommandError::failed(ACTION, reason).next("run it on another computer; or name only the other nodes, and then run `systemctl reboot` here"))
+    Err(CommandError::failed(ACTION, reason)
+        .next("run it on another computer; or name only the other nodes, and then run `systemctl reboot` here"))
 }
 
 fn boot_id(server: &Server<'_>) -> CommandResult<String> {

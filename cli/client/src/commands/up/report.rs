@@ -34,15 +34,10 @@ const BUILD_MEMORY_BYTES: u64 = 1536 << 20;
 
 async fn memory_warnings(connection: &Connection, nodes: &[Node]) -> CommandResult<Vec<String>> {
     let mut warnings = Vec::new();
-    for node in nodes
-        .iter()
-        .filter(|node| node.description.builds.at_once > 0)
-    {
+    for node in nodes.iter().filter(|node| node.description.builds.at_once > 0) {
         let view = connection.client.node(node.id).await;
         let load = view.map_err(connection.failed(ACTION))?.load;
-        warnings.extend(
-            load.and_then(|load| memory_warning(&node.description.name, load.memory_total)),
-        );
+        warnings.extend(load.and_then(|load| memory_warning(&node.description.name, load.memory_total)));
     }
     Ok(warnings)
 }
@@ -66,10 +61,8 @@ pub(super) async fn print(
 ) -> CommandResult {
     let checks = check::findings(connection, &arguments.check).await?;
     let node = first.facts.node.as_ref();
-    let ports = RouterPorts {
-        http: node.map_or(80, |node| node.http_port),
-        https: node.and_then(|node| node.https_port),
-    };
+    let ports =
+        RouterPorts { http: node.map_or(80, |node| node.http_port), https: node.and_then(|node| node.https_port) };
     let mut hostname = hostname.to_owned();
     let mut name = format!("{API_LABEL}.{hostname}");
     let (mut has_certificate, mut https) = wait_for_https(connection, &name).await?;
@@ -90,20 +83,13 @@ pub(super) async fn print(
         connection.public_url().await + "/"
     };
     let http = reached.map_or_else(|reason| reason, |()| "works".to_owned());
-    let ssh = node
-        .filter(|node| node.is_pacemaker())
-        .and_then(|node| node.ssh_port)
-        .zip(first.public.first());
+    let ssh = node.filter(|node| node.is_pacemaker()).and_then(|node| node.ssh_port).zip(first.public.first());
     let ssh = ssh.map(|(port, address)| format!("ssh -p {port} pm@{address}"));
     let mut advice = advice(first, &nodes, &hostname, arguments).await;
     advice.extend(memory_warnings(connection, &nodes).await?);
-    let backups = connection
-        .get(&cluster_backups::LIST, (), ACTION)
-        .await
-        .ok();
-    if backups.is_some_and(|view| {
-        !view.is_risk_accepted && matches!(&view.copies[..], [live] if live.nodes.len() == 1)
-    }) {
+    let backups = connection.get(&cluster_backups::LIST, (), ACTION).await.ok();
+    if backups.is_some_and(|view| !view.is_risk_accepted && matches!(&view.copies[..], [live] if live.nodes.len() == 1))
+    {
         advice.push("Everything is on one machine. `pm cluster bucket s3://BUCKET --access-key NAME` protects you from its loss.".to_owned());
     }
     let invitation = first_administrator_link(connection, &console).await?;
@@ -113,36 +99,23 @@ pub(super) async fn print(
     });
     connection.print(&result, |_| {
         let ssh = ssh.map(|command| format!("SSH      {command}, after `pm user key add`\n"));
-        let link = invitation
-            .map(|link| format!(" This link creates your account `admin` in the console:\n{link}"));
+        let link = invitation.map(|link| format!(" This link creates your account `admin` in the console:\n{link}"));
         format!(
             "{}\nThe cluster is up, with {} {}, and you are logged in.\n\n\
              Console  {console}\nNames    *.{hostname}\nHTTP     {http}\nHTTPS    {https}\n{}\n\
              {}Next: `pm deploy` in a project.{}",
             check::human(&checks),
             nodes.len(),
-            if nodes.len() == 1 {
-                "machine"
-            } else {
-                "machines"
-            },
+            if nodes.len() == 1 { "machine" } else { "machines" },
             ssh.unwrap_or_default(),
-            advice
-                .iter()
-                .map(|text| text.clone() + "\n\n")
-                .collect::<String>(),
+            advice.iter().map(|text| text.clone() + "\n\n").collect::<String>(),
             link.unwrap_or_default(),
         )
     })
 }
 
 /// The steps that visitors still need: to reach the cluster at all, and after the loss of a server.
-async fn advice(
-    first: &Server<'_>,
-    nodes: &[Node],
-    hostname: &str,
-    arguments: &UpArguments,
-) -> Vec<String> {
+async fn advice(first: &Server<'_>, nodes: &[Node], hostname: &str, arguments: &UpArguments) -> Vec<String> {
     let mut advice = Vec::new();
     if first.destination().is_none()
         && arguments.public_address.is_empty()
@@ -155,9 +128,8 @@ async fn advice(
         };
         advice.push(format!("This was checked from the server itself, at a private address. If visitors use another one, run `{command}`."));
     }
-    let routers = nodes.iter().filter(|node| {
-        node.description.roles.contains(&Role::Router) && node.state != NodeState::Down
-    });
+    let routers =
+        nodes.iter().filter(|node| node.description.roles.contains(&Role::Router) && node.state != NodeState::Down);
     let addresses: Vec<_> = routers.clone().flat_map(Node::visitor_addresses).collect();
     let targets = resolve(&format!("{API_LABEL}.{hostname}")).await;
     let is_generated = names::service_of(hostname, arguments).is_some();
@@ -166,7 +138,9 @@ async fn advice(
         && !targets.iter().any(|one| addresses.contains(&one))
         && let Ok(new) = names::hostname(first, arguments)
     {
-        advice.push(format!("The names under {hostname} lead to no live router: `pm cluster hostname {new}` moves them to {first}."));
+        advice.push(format!(
+            "The names under {hostname} lead to no live router: `pm cluster hostname {new}` moves them to {first}."
+        ));
     }
     if routers.count() > 1 {
         let domain = if is_generated {
@@ -186,17 +160,12 @@ async fn advice(
 async fn wait_for_https(connection: &Connection, name: &str) -> CommandResult<(bool, String)> {
     let wildcard = name.replacen(API_LABEL, "*", 1);
     let deadline = Instant::now() + CERTIFICATE_TIMEOUT;
-    connection
-        .progress
-        .spin("waiting for the first certificate …");
+    connection.progress.spin("waiting for the first certificate …");
     let state = loop {
         let view = certificates(connection).await?;
         let mut names = view.certificates.iter().flat_map(|one| &one.names);
         let directory = view.authority.as_ref().map(|one| one.directory.as_deref());
-        let missing = view
-            .missing
-            .iter()
-            .find(|one| one.name == name || directory == Some(Some(&one.name)));
+        let missing = view.missing.iter().find(|one| one.name == name || directory == Some(Some(&one.name)));
         if missing.is_some_and(|missing| missing.limited_since.is_some() && !is_exhausted(missing))
             && Instant::now() < deadline + RETRY_LIMIT.duration()
         {
@@ -204,42 +173,23 @@ async fn wait_for_https(connection: &Connection, name: &str) -> CommandResult<(b
             continue;
         }
         // The routers need a moment to receive a new account.
-        let missing = missing.filter(|missing| {
-            Instant::now() >= deadline || !missing.why.contains(ROUTERS_NOT_READY)
-        });
-        match (
-            names.any(|one| one == name || *one == wildcard),
-            directory,
-            missing,
-        ) {
+        let missing = missing.filter(|missing| Instant::now() >= deadline || !missing.why.contains(ROUTERS_NOT_READY));
+        match (names.any(|one| one == name || *one == wildcard), directory, missing) {
             (true, Some(None), _) => {
                 break (
                     true,
-                    "works, but browsers warn until they trust the output of `pm domain cert root`"
-                        .to_owned(),
+                    "works, but browsers warn until they trust the output of `pm domain cert root`".to_owned(),
                 );
             }
             (true, ..) => break (true, "works".to_owned()),
             (false, None, _) => {
-                break (
-                    false,
-                    "is off: `pm domain cert authority` turns it on".to_owned(),
-                );
+                break (false, "is off: `pm domain cert authority` turns it on".to_owned());
             }
             (false, _, Some(missing)) => {
-                break (
-                    false,
-                    format!(
-                        "does not work yet: {}. See `pm domain cert list`",
-                        missing.why
-                    ),
-                );
+                break (false, format!("does not work yet: {}. See `pm domain cert list`", missing.why));
             }
             (false, ..) if Instant::now() >= deadline => {
-                break (
-                    false,
-                    "does not work yet: `pm domain cert list` says why".to_owned(),
-                );
+                break (false, "does not work yet: `pm domain cert list` says why".to_owned());
             }
             (false, ..) => host::delay(POLL_INTERVAL).await,
         }
@@ -254,10 +204,7 @@ async fn reach(server: &Server<'_>, name: &str, port: u16) -> Result<(), String>
         return Err(format!("needs the DNS: {name} has no address from here"));
     }
     probe(name, port).await.map_err(|_| {
-        format!(
-            "does not work from here: check that {name} leads to port {port} of {}",
-            network::list(&server.public)
-        )
+        format!("does not work from here: check that {name} leads to port {port} of {}", network::list(&server.public))
     })
 }
 
@@ -284,10 +231,7 @@ mod tests {
         let slow_router = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             host::delay(CONNECT_TIMEOUT + Duration::from_secs(1)).await;
-            stream
-                .write_all(b"HTTP/1.1 204 No Content\r\n\r\n")
-                .await
-                .unwrap();
+            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
             stream
         };
 
@@ -298,11 +242,7 @@ mod tests {
 
     #[test]
     fn only_a_server_with_less_than_2_gb_gets_a_warning() {
-        assert!(
-            memory_warning("one", 961 << 20)
-                .unwrap()
-                .contains("one has only 961 MiB")
-        );
+        assert!(memory_warning("one", 961 << 20).unwrap().contains("one has only 961 MiB"));
         assert_eq!(memory_warning("one", 1900 << 20), None);
         assert_eq!(memory_warning("one", 0), None);
     }

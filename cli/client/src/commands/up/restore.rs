@@ -42,17 +42,12 @@ impl Restore {
     pub(super) async fn open(path: &Path) -> CommandResult<Self> {
         let instead = "install pm on the new server or on another Linux machine, and run `pm up --restore` there";
         let source = (program::server(ACTION, instead)?.backup_source)(path)?;
-        Ok(Self {
-            checked: source(None).await?,
-            source,
-        })
+        Ok(Self { checked: source(None).await?, source })
     }
 
     /// Changes to the backup with which an interrupted run began, if the bucket has a newer one by now.
     pub(super) async fn resume(&mut self, servers: &[Server<'_>]) -> CommandResult {
-        let begun = servers
-            .iter()
-            .find_map(|server| server.facts.node.as_ref()?.restoring);
+        let begun = servers.iter().find_map(|server| server.facts.node.as_ref()?.restoring);
         if self.checked.bucket.is_some() && begun.is_some_and(|at| at != self.checked.created_at) {
             self.checked = (self.source)(begun).await?;
         }
@@ -76,20 +71,11 @@ impl Restore {
         arguments: &UpArguments,
         progress: &Progress,
     ) -> CommandResult {
-        let used = || {
-            servers
-                .iter()
-                .filter_map(|server| Some((server, server.facts.node.as_ref()?)))
-        };
+        let used = || servers.iter().filter_map(|server| Some((server, server.facts.node.as_ref()?)));
         let has_started = used().any(|(_, node)| self.has_started_on(node));
-        let is_foreign = |node: &NodeFacts| {
-            node.cluster != self.checked.cluster || self.nodes().contains(&node.id.0)
-        };
+        let is_foreign = |node: &NodeFacts| node.cluster != self.checked.cluster || self.nodes().contains(&node.id.0);
         if let Some((server, node)) = used().find(|(_, node)| !has_started || is_foreign(node)) {
-            let reason = format!(
-                "{server} is node {} of cluster {}, and may have newer data",
-                node.id, node.cluster
-            );
+            let reason = format!("{server} is node {} of cluster {}, and may have newer data", node.id, node.cluster);
             return Err(CommandError::new(code::IN_USE, ACTION, reason)
                 .next("restore on empty machines, or leave out --restore"));
         }
@@ -97,11 +83,7 @@ impl Restore {
         if !has_started {
             self.check_old_cluster_down(&servers[0]).await?;
         }
-        let skipped = self
-            .checked
-            .skipped
-            .iter()
-            .map(|reason| format!("notice: {reason}"));
+        let skipped = self.checked.skipped.iter().map(|reason| format!("notice: {reason}"));
         for notice in skipped.chain(backup::missing_packages(self.checked.missing_packages)) {
             progress.line(&notice);
         }
@@ -113,12 +95,7 @@ impl Restore {
             ago(self.checked.created_at),
             self.nodes().len()
         );
-        confirm::ask(
-            &warning,
-            "restore",
-            ACTION,
-            "run the same command with --yes",
-        )
+        confirm::ask(&warning, "restore", ACTION, "run the same command with --yes")
     }
 
     fn has_started_on(&self, node: &NodeFacts) -> bool {
@@ -132,14 +109,11 @@ impl Restore {
         let apis: Vec<String> = nodes.into_iter().map(|node| node.description.api).collect();
         let fingerprint = self.checked.fingerprint.clone();
         let from_client = find_pacemaker(&apis, &fingerprint).await;
-        let from_server: Option<String> =
-            server.run_step(&Step::FindPacemaker { apis, fingerprint })?;
+        let from_server: Option<String> = server.run_step(&Step::FindPacemaker { apis, fingerprint })?;
         let Some(api) = from_client.or(from_server) else {
             return Ok(());
         };
-        let reason = format!(
-            "the cluster is still running at {api}, and two copies of it would damage each other"
-        );
+        let reason = format!("the cluster is still running at {api}, and two copies of it would damage each other");
         Err(CommandError::new(code::IN_USE, ACTION, reason)
             .next("if its majority is lost, run `pm cluster recover` there; otherwise, stop its agents first"))
     }
@@ -147,49 +121,31 @@ impl Restore {
     /// Makes a server the first node.
     pub(super) fn send_to(&self, server: &Server<'_>) -> CommandResult {
         let mut file = &self.checked.file;
-        file.rewind()
-            .map_err(|error| CommandError::file(ACTION, &error))?;
+        file.rewind().map_err(|error| CommandError::file(ACTION, &error))?;
         let (backup_time, passphrase) = (self.checked.created_at, self.checked.passphrase.clone());
-        server.run_step_with(
-            &Step::Restore {
-                made: backup_time,
-                passphrase,
-            },
-            file,
-        )
+        server.run_step_with(&Step::Restore { made: backup_time, passphrase }, file)
     }
 
     /// Removes the old nodes, and restores every service whose data is missing then. Returns false if one could not be
     /// restored. Otherwise, the restore is over, and cannot be continued by mistake.
     pub(super) async fn recover_data(&self, connection: &Connection) -> CommandResult<bool> {
         // The bucket may have got another key since the backup.
-        let request = BucketRequest {
-            bucket: self.checked.bucket.clone(),
-        };
+        let request = BucketRequest { bucket: self.checked.bucket.clone() };
         if request.bucket.is_some()
             && let Err(error) = connection.change(&SET_BUCKET, (), &request, ACTION).await
         {
-            connection.warn(format!(
-                "the cluster keeps its own key for the bucket: {}",
-                error.reason
-            ));
+            connection.warn(format!("the cluster keeps its own key for the bucket: {}", error.reason));
         }
         for node in self.lost_nodes(connection).await? {
             connection.inform(&format!("removing the lost node {node}"));
-            let removed = connection
-                .client
-                .remove_node(node, true, &idempotency_key()?)
-                .await;
+            let removed = connection.client.remove_node(node, true, &idempotency_key()?).await;
             removed.map_err(connection.failed(format!("remove node {node}")))?;
         }
         let is_complete = services::restore_missing(connection, self.checked.created_at).await;
 
         // Also if a service is missing, or after an error: the others are in use, and the cluster's backups would pause for an hour.
         if let Err(error) = resume_backups(connection).await {
-            connection.warn(format!(
-                "could not back up the restored cluster: {}",
-                error.reason
-            ));
+            connection.warn(format!("could not back up the restored cluster: {}", error.reason));
         }
         is_complete
     }
@@ -219,11 +175,7 @@ async fn resume_backups(connection: &Connection) -> CommandResult {
     if backup::view(connection).await?.every.is_none() {
         return Ok(());
     }
-    let request = ClusterBackupRequest {
-        passphrase: None,
-        every: None,
-        with_services: false,
-    };
+    let request = ClusterBackupRequest { passphrase: None, every: None, with_services: false };
     connection.change(&CREATE, (), &request, ACTION).await?;
     backup::follow(connection).await
 }

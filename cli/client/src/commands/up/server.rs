@@ -21,8 +21,7 @@ use crate::error::{CommandError, CommandResult, code};
 use crate::terminal::progress::Progress;
 
 /// The environment on a server. The caller's variables must not configure its node.
-const ENVIRONMENT: &str =
-    "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const ENVIRONMENT: &str = "env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The exit code with which `ssh` reports its own failures.
 const SSH_FAILED: i32 = 255;
 
@@ -43,7 +42,9 @@ pub(super) async fn with_attempts<T>(
                 progress.line(&format!("notice: trying again: {}", error.reason));
             }
             Err(error) if error.code == code::UNREACHABLE => {
-                return Err(error.next("check the connection, and run the same command again: it continues where it stopped"));
+                return Err(
+                    error.next("check the connection, and run the same command again: it continues where it stopped")
+                );
             }
             ended => return ended,
         }
@@ -93,16 +94,8 @@ impl Uploader {
     }
 
     /// Connects to these machines, or if there are none, to this one.
-    pub(super) async fn connect_all(
-        &self,
-        machines: &[String],
-        progress: &Progress,
-    ) -> CommandResult<Vec<Server<'_>>> {
-        let destinations = machines
-            .iter()
-            .cloned()
-            .map(Some)
-            .chain(machines.is_empty().then_some(None));
+    pub(super) async fn connect_all(&self, machines: &[String], progress: &Progress) -> CommandResult<Vec<Server<'_>>> {
+        let destinations = machines.iter().cloned().map(Some).chain(machines.is_empty().then_some(None));
         let mut servers = Vec::new();
         for destination in destinations {
             servers.push(self.connect(destination, progress).await?);
@@ -111,40 +104,23 @@ impl Uploader {
     }
 
     /// Connects to a machine, uploads its program unless it is there, and inspects the machine.
-    pub(super) async fn connect(
-        &self,
-        destination: Option<String>,
-        progress: &Progress,
-    ) -> CommandResult<Server<'_>> {
-        let mut shell = Shell {
-            uploader: self,
-            destination,
-            sudo: "",
-        };
+    pub(super) async fn connect(&self, destination: Option<String>, progress: &Progress) -> CommandResult<Server<'_>> {
+        let mut shell = Shell { uploader: self, destination, sudo: "" };
         let action = format!("install pm on {shell}");
         let files = format!("{} {UPLOADED}", PROGRAMS.join(" "));
-        let script = format!(
-            "echo; echo system $(uname -sm); echo user $(id -u); sha256sum {files} 2>/dev/null; true"
-        );
+        let script = format!("echo; echo system $(uname -sm); echo user $(id -u); sha256sum {files} 2>/dev/null; true");
         let found = shell.run(&script, io::empty(), &action)?;
-        let value = |label: &str| {
-            found
-                .lines()
-                .find_map(|line| Some(line.strip_prefix(label)?.trim()))
-        };
+        let value = |label: &str| found.lines().find_map(|line| Some(line.strip_prefix(label)?.trim()));
         let system = value("system").unwrap_or_default();
         let Some(architecture) = system.strip_prefix("Linux ") else {
             let reason = format!("it runs {system}, but a server needs Linux");
-            return Err(CommandError::new(code::NEEDS_LINUX, action, reason)
-                .next("name a Linux server: `pm up USER@HOST`"));
+            return Err(
+                CommandError::new(code::NEEDS_LINUX, action, reason).next("name a Linux server: `pm up USER@HOST`")
+            );
         };
         let wanted = self.programs.find(architecture).await?;
         if value("user") != Some("0") {
-            shell.sudo = if shell.destination.is_some() {
-                "sudo -n "
-            } else {
-                "sudo "
-            };
+            shell.sudo = if shell.destination.is_some() { "sudo -n " } else { "sudo " };
         }
         let program = match value(wanted.digest.as_str()) {
             Some(path) => path.into(),
@@ -182,12 +158,7 @@ impl Shell<'_> {
         Err(CommandError::new(code::FILE, action, reason).next(NAME_THE_RELEASE))
     }
 
-    fn upload(
-        &self,
-        program: &[u8],
-        digest: &Digest,
-        progress: &Progress,
-    ) -> CommandResult<PathBuf> {
+    fn upload(&self, program: &[u8], digest: &Digest, progress: &Progress) -> CommandResult<PathBuf> {
         let size = ByteSize(program.len() as u64);
         progress.line(&format!("{self}: uploading pm ({size})"));
         let script = format!(
@@ -204,10 +175,7 @@ impl Shell<'_> {
             command.arg("-F").arg(config);
         }
         let socket = self.uploader.sockets.path().join("%C");
-        command
-            .arg("-S")
-            .arg(socket)
-            .args(["-oControlMaster=auto", "-oControlPersist=120"]);
+        command.arg("-S").arg(socket).args(["-oControlMaster=auto", "-oControlPersist=120"]);
         command.args(["-T", "-oConnectTimeout=20", "-oServerAliveInterval=15"]);
         command.args(options).arg("--").arg(destination);
         command
@@ -215,14 +183,9 @@ impl Shell<'_> {
 
     /// The host behind an alias of the user's configuration.
     fn host(&self) -> Option<String> {
-        let settings = self
-            .ssh(&["-G"], self.destination.as_ref()?)
-            .output()
-            .ok()?;
+        let settings = self.ssh(&["-G"], self.destination.as_ref()?).output().ok()?;
         let settings = String::from_utf8_lossy(&settings.stdout);
-        settings
-            .lines()
-            .find_map(|line| Some(line.strip_prefix("hostname ")?.to_owned()))
+        settings.lines().find_map(|line| Some(line.strip_prefix("hostname ")?.to_owned()))
     }
 
     /// Runs a script, and returns its output. Its errors, and those of `ssh` and `sudo`, go straight to the user.
@@ -232,25 +195,13 @@ impl Shell<'_> {
             Some(destination) => self.ssh(&[], destination),
             None => Command::new("sh"),
         };
-        command
-            .args(self.destination.is_none().then_some("-c"))
-            .arg(line);
+        command.args(self.destination.is_none().then_some("-c")).arg(line);
         let program = command.get_program().display().to_string();
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut child = child.map_err(|error| {
-            CommandError::new(
-                code::FILE,
-                action,
-                format!("could not start {program}: {error}"),
-            )
-        })?;
-        let sent = child
-            .stdin
-            .take()
-            .map(|mut pipe| io::copy(&mut input, &mut pipe).and_then(|_| pipe.flush()));
-        let output = child
-            .wait_with_output()
-            .map_err(|error| CommandError::file(action, &error))?;
+        let mut child = child
+            .map_err(|error| CommandError::new(code::FILE, action, format!("could not start {program}: {error}")))?;
+        let sent = child.stdin.take().map(|mut pipe| io::copy(&mut input, &mut pipe).and_then(|_| pipe.flush()));
+        let output = child.wait_with_output().map_err(|error| CommandError::file(action, &error))?;
         match (output.status.code(), sent) {
             // A step that fails early does not read all of its input, and says why.
             (_, Some(Err(error))) if error.kind() != io::ErrorKind::BrokenPipe => Err(CommandError::file(action, &error)),
@@ -263,32 +214,18 @@ impl Shell<'_> {
         }
     }
 
-    fn run_step<T: DeserializeOwned>(
-        &self,
-        program: &Path,
-        step: &Step,
-        payload: impl Read,
-    ) -> CommandResult<T> {
+    fn run_step<T: DeserializeOwned>(&self, program: &Path, step: &Step, payload: impl Read) -> CommandResult<T> {
         let action = format!("run pm on {self}");
         let request = format!("{}\n", serde_json::json!(step));
         let script = format!("exec {} machine", quoted(&program.to_string_lossy()));
         let output = self.run(&script, request.as_bytes().chain(payload), &action)?;
-        let response: Result<T, StepError> =
-            serde_json::from_str(output.lines().last().unwrap_or_default())
-                .map_err(|_| CommandError::failed(action, "its response is incomplete"))?;
-        response.map_err(
-            |StepError {
-                 code,
-                 doing: action,
-                 why: reason,
-                 next,
-             }| {
-                let mut error =
-                    CommandError::new(&code, format!("{action} on {self}"), reason.trim_end());
-                error.next = next;
-                error
-            },
-        )
+        let response: Result<T, StepError> = serde_json::from_str(output.lines().last().unwrap_or_default())
+            .map_err(|_| CommandError::failed(action, "its response is incomplete"))?;
+        response.map_err(|StepError { code, doing: action, why: reason, next }| {
+            let mut error = CommandError::new(&code, format!("{action} on {self}"), reason.trim_end());
+            error.next = next;
+            error
+        })
     }
 
     /// Closes the shared connection. The next command opens a new connection.
@@ -313,11 +250,7 @@ impl Server<'_> {
     }
 
     /// The same for a step that reads more input.
-    pub(super) fn run_step_with<T: DeserializeOwned>(
-        &self,
-        step: &Step,
-        payload: impl Read,
-    ) -> CommandResult<T> {
+    pub(super) fn run_step_with<T: DeserializeOwned>(&self, step: &Step, payload: impl Read) -> CommandResult<T> {
         self.shell.run_step(&self.program, step, payload)
     }
 

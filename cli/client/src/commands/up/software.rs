@@ -27,27 +27,18 @@ pub(super) async fn install(
     thread::scope(|scope| {
         let mut running = Vec::new();
         for server in servers {
-            let missing: Vec<String> = server.run_step(&Step::FindMissing {
-                names: names.clone(),
-            })?;
+            let missing: Vec<String> = server.run_step(&Step::FindMissing { names: names.clone() })?;
             if !missing.is_empty() {
                 progress.line(&format!("{server}: installing {}", missing.join(" ")));
                 running.push((
                     server,
-                    scope.spawn(move || {
-                        server.run_step::<Option<String>>(&Step::AddSoftware {
-                            names: names.clone(),
-                        })
-                    }),
+                    scope.spawn(move || server.run_step::<Option<String>>(&Step::AddSoftware { names: names.clone() })),
                 ));
             }
         }
         progress.spin("installing packages, which takes a few minutes …");
         for (server, thread) in running {
-            if let Some(reason) = thread
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?
-            {
+            if let Some(reason) = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))? {
                 write_stderr(&host::printable(&format!(
                     "warning: {server}: {reason}\n  Continuing without them. To try again, run `pm runtime add {}`.",
                     names.join(" ")
@@ -62,14 +53,7 @@ pub(super) async fn install(
 /// The standard set, and the software of these nodes: a new one must be able to take over their instances.
 fn names(nodes: &[Node]) -> Vec<String> {
     let is_wanted = |software: &&Software| {
-        STANDARD.contains(&software.name())
-            || nodes
-                .iter()
-                .any(|node| software.is_offered_by(&node.description))
+        STANDARD.contains(&software.name()) || nodes.iter().any(|node| software.is_offered_by(&node.description))
     };
-    common::software::ALL
-        .iter()
-        .filter(is_wanted)
-        .map(|software| software.name().to_owned())
-        .collect()
+    common::software::ALL.iter().filter(is_wanted).map(|software| software.name().to_owned()).collect()
 }

@@ -20,21 +20,12 @@ const ACTION: &str = "uninstall the servers";
 
 pub(crate) async fn run(arguments: &UninstallArguments, global: &GlobalArguments) -> CommandResult {
     let output = Output::new(global.format);
-    let (progress, uploader) = (
-        &Progress::new(output),
-        Uploader::new(arguments.ssh_config.clone())?,
-    );
+    let (progress, uploader) = (&Progress::new(output), Uploader::new(arguments.ssh_config.clone())?);
     let servers = uploader.connect_all(&arguments.machines, progress).await?;
     super::check_cluster(&servers, None).await?;
-    let cluster = servers
-        .iter()
-        .find_map(|server| Some(server.facts.node.as_ref()?.cluster.as_str()));
+    let cluster = servers.iter().find_map(|server| Some(server.facts.node.as_ref()?.cluster.as_str()));
     let connection = login_at(cluster, global).await;
-    let leaving = if arguments.force {
-        Vec::new()
-    } else {
-        leaving_nodes(&servers, connection.as_ref()).await?
-    };
+    let leaving = if arguments.force { Vec::new() } else { leaving_nodes(&servers, connection.as_ref()).await? };
     let choice = confirm(&servers, cluster, arguments)?;
     if let Some(connection) = &connection {
         for node in leaving {
@@ -48,17 +39,11 @@ pub(crate) async fn run(arguments: &UninstallArguments, global: &GlobalArguments
         let left: Vec<String> = server.run_step(&Step::Uninstall(choice))?;
         results.push((server.to_string(), left));
     }
-    let machines: Vec<_> = results
-        .iter()
-        .map(|(server, left)| json!({ "machine": server, "left": left }))
-        .collect();
+    let machines: Vec<_> = results.iter().map(|(server, left)| json!({ "machine": server, "left": left })).collect();
     output.result(&json!({ "machines": machines }), |_| {
         let reports = results.iter().map(|(server, left)| match &left[..] {
             [] => format!("Uninstalled {server}. Nothing is left there."),
-            _ => format!(
-                "Uninstalled {server}. This is left there:\n  {}",
-                left.join("\n  ")
-            ),
+            _ => format!("Uninstalled {server}. This is left there:\n  {}", left.join("\n  ")),
         });
         reports.collect::<Vec<_>>().join("\n")
     })
@@ -71,13 +56,8 @@ async fn login_at(cluster: Option<&str>, global: &GlobalArguments) -> Option<Con
 }
 
 /// The nodes to remove from a cluster that continues. Refuses those that it still needs.
-async fn leaving_nodes(
-    servers: &[Server<'_>],
-    connection: Option<&Connection>,
-) -> CommandResult<Vec<NodeId>> {
-    let installed = servers
-        .iter()
-        .filter(|server| server.facts.program.has_unit);
+async fn leaving_nodes(servers: &[Server<'_>], connection: Option<&Connection>) -> CommandResult<Vec<NodeId>> {
+    let installed = servers.iter().filter(|server| server.facts.program.has_unit);
     if installed.clone().all(|server| server.facts.node.is_none()) {
         return Ok(Vec::new());
     }
@@ -95,40 +75,23 @@ async fn leaving_nodes(
         refuse("their cluster does not respond, so it may still need them".to_owned())
             .next("log in to it; if it is broken, run the same command with --force")
     })?;
-    let is_named = |node: &&Node| {
-        servers.iter().any(|server| {
-            server
-                .facts
-                .node
-                .as_ref()
-                .is_some_and(|own| own.id == node.id)
-        })
-    };
+    let is_named =
+        |node: &&Node| servers.iter().any(|server| server.facts.node.as_ref().is_some_and(|own| own.id == node.id));
     let (named, rest): (Vec<&Node>, Vec<&Node>) = nodes.iter().partition(is_named);
     if rest.is_empty() {
         return Ok(Vec::new());
     }
     for Node { id, state, .. } in &named {
         let refusal = || {
-            let rest: Vec<String> = rest
-                .iter()
-                .map(|node| format!("node {}", node.id))
-                .collect();
-            refuse(format!(
-                "the rest of the cluster ({}) still needs node {id}",
-                rest.join(", ")
-            ))
+            let rest: Vec<String> = rest.iter().map(|node| format!("node {}", node.id)).collect();
+            refuse(format!("the rest of the cluster ({}) still needs node {id}", rest.join(", ")))
         };
         let Some(connection) = connection else {
-            return Err(refusal().next(
-                "log in to the cluster, so that the node can leave it, or name all servers",
-            ));
+            return Err(refusal().next("log in to the cluster, so that the node can leave it, or name all servers"));
         };
         let view = connection.get(&nodes::VIEW, *id, ACTION).await?;
         if *state != NodeState::Draining || view.instances > 0 || !view.data.is_empty() {
-            return Err(refusal().next(format!(
-                "run `pm node drain {id}` first, or name all servers"
-            )));
+            return Err(refusal().next(format!("run `pm node drain {id}` first, or name all servers")));
         }
     }
     Ok(named.iter().map(|node| node.id).collect())
@@ -139,23 +102,14 @@ async fn remove(connection: &Connection, node: NodeId) -> CommandResult {
     let action = format!("remove node {node}");
     let status = connection.cluster_status(&action).await?;
     if status.members.iter().any(|member| member.node == node) {
-        connection
-            .change(&REMOVE_MEMBER, node, &(), &action)
-            .await?;
+        connection.change(&REMOVE_MEMBER, node, &(), &action).await?;
     }
-    let removed = connection
-        .client
-        .remove_node(node, false, &idempotency_key()?)
-        .await;
+    let removed = connection.client.remove_node(node, false, &idempotency_key()?).await;
     removed.map_err(connection.failed(action))
 }
 
 /// Asks the user. Only the cluster's name deletes data.
-fn confirm(
-    servers: &[Server<'_>],
-    cluster: Option<&str>,
-    arguments: &UninstallArguments,
-) -> CommandResult<DataChoice> {
+fn confirm(servers: &[Server<'_>], cluster: Option<&str>, arguments: &UninstallArguments) -> CommandResult<DataChoice> {
     match (&arguments.delete_data, cluster) {
         (Some(typed), Some(cluster)) if typed == cluster => return Ok(DataChoice::Delete),
         (Some(typed), Some(cluster)) => {
@@ -171,18 +125,9 @@ fn confirm(
         (None, _) => {}
     }
     let names: Vec<String> = servers.iter().map(ToString::to_string).collect();
-    let deletion = cluster
-        .map(|cluster| format!(" Their data stays; `--delete-data {cluster}` would delete it."));
-    let warning = format!(
-        "All applications and databases on {} will stop.{}",
-        names.join(", "),
-        deletion.unwrap_or_default()
-    );
-    confirm::ask(
-        &warning,
-        "uninstall",
-        ACTION,
-        "run the same command with --yes",
-    )?;
+    let deletion = cluster.map(|cluster| format!(" Their data stays; `--delete-data {cluster}` would delete it."));
+    let warning =
+        format!("All applications and databases on {} will stop.{}", names.join(", "), deletion.unwrap_or_default());
+    confirm::ask(&warning, "uninstall", ACTION, "run the same command with --yes")?;
     Ok(DataChoice::Keep)
 }

@@ -41,9 +41,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
     while !servers.is_empty() {
         let (node, server) = rolling.take_next(&mut servers).await;
         let version = server.facts.program.version.as_deref().unwrap_or("unknown");
-        connection.inform(&format!(
-            "{server}: upgrading node {node} from {version} to {VERSION}"
-        ));
+        connection.inform(&format!("{server}: upgrading node {node} from {version} to {VERSION}"));
         let mut result = server.run_step(&Step::Upgrade);
         upgraded.push((node, server));
         if result.is_ok() {
@@ -56,12 +54,7 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
     }
     record_progress(connection, None)?;
     let mut problems = connection.get(&network::VIEW, (), ACTION).await?.problems;
-    problems.extend(
-        connection
-            .get(&common::api::isolation::VIEW, (), ACTION)
-            .await?
-            .problems,
-    );
+    problems.extend(connection.get(&common::api::isolation::VIEW, (), ACTION).await?.problems);
     for problem in problems {
         connection.inform(&format!("notice: {problem}"));
     }
@@ -77,12 +70,8 @@ pub(crate) async fn run(connection: &Connection, arguments: &UpgradeArguments) -
 
 /// The instances that were healthy before an earlier attempt with this program. Those that it broke must still count.
 fn unfinished(connection: &Connection) -> CommandResult<Option<HealthyInstances>> {
-    let upgrade = Logins::load()?
-        .get(&connection.url)
-        .and_then(|login| login.upgrade.clone());
-    Ok(upgrade
-        .filter(|(version, _)| version == VERSION)
-        .map(|(_, instances)| instances))
+    let upgrade = Logins::load()?.get(&connection.url).and_then(|login| login.upgrade.clone());
+    Ok(upgrade.filter(|(version, _)| version == VERSION).map(|(_, instances)| instances))
 }
 
 /// Records in the login that an upgrade has begun, or that it is complete.
@@ -97,18 +86,13 @@ fn record_progress(connection: &Connection, expected: Option<&HealthyInstances>)
 
 /// Refuses to install an older program by mistake.
 fn check_no_downgrade(health: &ClusterHealth, servers: &[(NodeId, Server<'_>)]) -> CommandResult {
-    let mut versions = servers
-        .iter()
-        .filter_map(|(_, server)| server.facts.program.version.as_deref());
+    let mut versions = servers.iter().filter_map(|(_, server)| server.facts.program.version.as_deref());
     let reason = match versions.find(|version| is_newer(version, VERSION)) {
         Some(version) => {
             format!("a machine has pm {version}, which is newer than this one ({VERSION})")
         }
         None if health.status.protocol > ProtocolVersion::CURRENT => {
-            format!(
-                "it uses protocol version {}, which this pm does not know",
-                health.status.protocol
-            )
+            format!("it uses protocol version {}, which this pm does not know", health.status.protocol)
         }
         None => return Ok(()),
     };
@@ -117,15 +101,8 @@ fn check_no_downgrade(health: &ClusterHealth, servers: &[(NodeId, Server<'_>)]) 
 
 /// Compares versions by the time of their commits. One without a time is neither newer nor older.
 fn is_newer(one: &str, other: &str) -> bool {
-    let time = |version| {
-        str::split_once(version, '+')?
-            .1
-            .rsplit_once('.')
-            .map(|(time, _)| time)
-    };
-    time(one)
-        .zip(time(other))
-        .is_some_and(|(one, other)| one > other)
+    let time = |version| str::split_once(version, '+')?.1.rsplit_once('.').map(|(time, _)| time);
+    time(one).zip(time(other)).is_some_and(|(one, other)| one > other)
 }
 
 /// Adds to an error how to go back, if that is still possible.
@@ -137,8 +114,7 @@ async fn stopped(
 ) -> CommandError {
     let status = connection.client.cluster_status().await;
     let advice = if status.is_ok_and(|now| now.protocol > before.status.protocol) {
-        "The cluster has adopted a new protocol version, so its pacemakers cannot go back."
-            .to_owned()
+        "The cluster has adopted a new protocol version, so its pacemakers cannot go back.".to_owned()
     } else {
         // A restart would leave the ports with systemd, where an older pm cannot take them.
         // The version is compared, because the last machine may have failed before its program was replaced.
@@ -149,13 +125,8 @@ async fn stopped(
         });
         format!("To go back, run:{}", commands.collect::<String>())
     };
-    error.reason = format!(
-        "{}\nThe upgrade has stopped, and no other machine was changed. {advice}",
-        error.reason
-    );
-    error.next.get_or_insert_with(|| {
-        "to continue, fix the cause and run `pm cluster upgrade` again".to_owned()
-    });
+    error.reason = format!("{}\nThe upgrade has stopped, and no other machine was changed. {advice}", error.reason);
+    error.next.get_or_insert_with(|| "to continue, fix the cause and run `pm cluster upgrade` again".to_owned());
     error
 }
 
@@ -165,18 +136,10 @@ mod tests {
 
     #[test]
     fn versions_are_ordered_by_the_time_of_their_commits() {
-        let (early, late) = (
-            "0.1.0+20261226.0603.ffffffff",
-            "0.1.0+20261226.1015.00000000",
-        );
+        let (early, late) = ("0.1.0+20261226.0603.ffffffff", "0.1.0+20261226.1015.00000000");
 
         assert!(is_newer(late, early));
-        for (one, other) in [
-            (early, late),
-            (late, late),
-            ("0.1.0", early),
-            (late, "0.1.0+dev"),
-        ] {
+        for (one, other) in [(early, late), (late, late), ("0.1.0", early), (late, "0.1.0+dev")] {
             assert!(!is_newer(one, other), "{one} {other}");
         }
     }

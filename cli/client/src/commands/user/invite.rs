@@ -72,27 +72,15 @@ pub(super) async fn run(connection: &Connection, arguments: &InviteArguments) ->
         name: name.clone(),
         hash: Digest::of(invitation.as_bytes()),
         ttl: arguments.ttl.0,
-        role: role.map(|role| GrantedRole {
-            role,
-            workspace: arguments.within.clone(),
-            application,
-        }),
+        role: role.map(|role| GrantedRole { role, workspace: arguments.within.clone(), application }),
     };
     let user = connection.change(&INVITE, (), &request, &action).await?;
-    let authority = Logins::load()?
-        .get(&connection.url)
-        .and_then(|login| login.authority.clone());
+    let authority = Logins::load()?.get(&connection.url).and_then(|login| login.authority.clone());
     // An SSH session has no login.
-    let authority = authority
-        .or_else(|| std::env::var("PM_CA").ok())
-        .and_then(|text| fingerprint(&text).ok());
+    let authority = authority.or_else(|| std::env::var("PM_CA").ok()).and_then(|text| fingerprint(&text).ok());
     let known_by = authority.map_or_else(String::new, |one| format!(" --fingerprint {one}"));
     let url = connection.public_url().await;
-    let invited = InviteOutput {
-        link: link(&console_url, &invitation),
-        invitation,
-        person: user,
-    };
+    let invited = InviteOutput { link: link(&console_url, &invitation), invitation, person: user };
     connection.print(&invited, |InviteOutput { invitation, link, person: user }| {
         let end = user.invited_until.map_or_else(String::new, until);
         let roles = match user.roles.is_empty() {
@@ -119,11 +107,7 @@ pub(crate) async fn first_administrator_link(
         name: FIRST_ADMINISTRATOR.parse().expect("the name is valid"),
         hash: Digest::of(invitation.as_bytes()),
         ttl: FIRST_INVITATION_TTL,
-        role: Some(GrantedRole {
-            role: UserRole::Admin,
-            workspace: None,
-            application: None,
-        }),
+        role: Some(GrantedRole { role: UserRole::Admin, workspace: None, application: None }),
     };
     connection.change(&INVITE, (), &request, action).await?;
     Ok(Some(link(console_url, &invitation)))
@@ -131,14 +115,11 @@ pub(crate) async fn first_administrator_link(
 
 fn needs_first_administrator(users: &[UserView]) -> bool {
     users.iter().all(|user| {
-        let is_administrator = user.roles.iter().any(|one| {
-            one.role == UserRole::Admin && one.workspace.is_none() && one.application.is_none()
-        });
-        if is_administrator {
-            user.logs_in == LoginKind::Invited
-        } else {
-            user.name.as_str() != FIRST_ADMINISTRATOR
-        }
+        let is_administrator = user
+            .roles
+            .iter()
+            .any(|one| one.role == UserRole::Admin && one.workspace.is_none() && one.application.is_none());
+        if is_administrator { user.logs_in == LoginKind::Invited } else { user.name.as_str() != FIRST_ADMINISTRATOR }
     })
 }
 
@@ -151,14 +132,12 @@ fn link(console_url: &str, invitation: &str) -> String {
 async fn console_url(connection: &Connection, action: &str) -> CommandResult<String> {
     let cluster = connection.client.cluster().await;
     let api = connection.public_url().await;
-    Ok(
-        match cluster.map_err(connection.failed(action))?.console_url {
-            Some(url) if url.starts_with("https://") => url,
-            Some(url) if is_loopback(&api) && session::is_active() => url,
-            _ if is_loopback(&api) => format!("{}/", console::local(&api).trim_end_matches('/')),
-            _ => api + "/",
-        },
-    )
+    Ok(match cluster.map_err(connection.failed(action))?.console_url {
+        Some(url) if url.starts_with("https://") => url,
+        Some(url) if is_loopback(&api) && session::is_active() => url,
+        _ if is_loopback(&api) => format!("{}/", console::local(&api).trim_end_matches('/')),
+        _ => api + "/",
+    })
 }
 
 fn is_loopback(url: &str) -> bool {

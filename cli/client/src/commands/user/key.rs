@@ -44,12 +44,8 @@ pub(super) async fn run(connection: &Connection, verb: &KeyVerb) -> CommandResul
         }
         KeyVerb::Remove { key } => {
             let action = format!("remove the SSH key {key}");
-            connection
-                .change(&REMOVE, TokenId(*key), &(), &action)
-                .await?;
-            output.result(&serde_json::json!({ "removed": key }), |_| {
-                format!("Removed the SSH key {key}.")
-            })
+            connection.change(&REMOVE, TokenId(*key), &(), &action).await?;
+            output.result(&serde_json::json!({ "removed": key }), |_| format!("Removed the SSH key {key}."))
         }
     }
 }
@@ -63,19 +59,14 @@ async fn add(connection: &Connection, file: &Path, user: Option<UserName>) -> Co
         return Err(error.next("add the public one, whose file ends with `.pub`"));
     }
     let new = NewSshKey { public_key, user };
-    let added = connection
-        .change(&ADD, (), &new, &action)
-        .await
-        .map_err(|error| {
-            if error.code == ProblemCode::NoSession {
-                error.next("name the user with --user NAME; `pm user invite NAME` creates one")
-            } else {
-                error
-            }
-        })?;
-    connection.print(&added, |key| {
-        format!("Added the key {} to `{}`.", key.fingerprint, key.user)
-    })
+    let added = connection.change(&ADD, (), &new, &action).await.map_err(|error| {
+        if error.code == ProblemCode::NoSession {
+            error.next("name the user with --user NAME; `pm user invite NAME` creates one")
+        } else {
+            error
+        }
+    })?;
+    connection.print(&added, |key| format!("Added the key {} to `{}`.", key.fingerprint, key.user))
 }
 
 fn row(key: &SshKeyView) -> Vec<String> {

@@ -38,9 +38,7 @@ pub(super) async fn run(connection: &Connection, arguments: &ProviderArguments) 
             groups_claim: arguments.groups_claim.clone(),
             trusts_addresses: arguments.trust_addresses,
         };
-        connection
-            .change(&SET_PROVIDER, (), &request, SET_PROVIDER.action)
-            .await?;
+        connection.change(&SET_PROVIDER, (), &request, SET_PROVIDER.action).await?;
     }
     let provider = connection.get(&PROVIDER, (), PROVIDER.action).await?;
     connection.print(&provider, |provider| match &provider.issuer {

@@ -65,8 +65,7 @@ fn role(text: &str) -> Result<RoleArgument, String> {
         return Ok(RoleArgument(None));
     }
     let role: Result<UserRole, _> = text.parse();
-    role.map(|role| RoleArgument(Some(role)))
-        .map_err(|error| format!("{error}; `none` removes a role"))
+    role.map(|role| RoleArgument(Some(role))).map_err(|error| format!("{error}; `none` removes a role"))
 }
 
 pub(super) async fn run(connection: &Connection, arguments: &RoleArguments) -> CommandResult {

@@ -60,10 +60,7 @@ fn period(text: &str) -> Result<Period, String> {
 
 fn variable(text: &str) -> Result<(VariableName, String), String> {
     let (name, value) = value::pair(text)?;
-    Ok((
-        name.parse().map_err(|error| format!("`{name}` {error}"))?,
-        value,
-    ))
+    Ok((name.parse().map_err(|error| format!("`{name}` {error}"))?, value))
 }
 
 impl SetArguments {
@@ -72,40 +69,22 @@ impl SetArguments {
         let non_empty = |value: &String| Some(value.clone()).filter(|value| !value.is_empty());
         let mut policy = WorkspacePolicy {
             node_tags: before.node_tags.clone(),
-            forbids_domains: self
-                .domains
-                .map_or(before.forbids_domains, |are_allowed| !are_allowed),
+            forbids_domains: self.domains.map_or(before.forbids_domains, |are_allowed| !are_allowed),
             sleep: self.sleep.map_or(before.sleep, |period| period.0),
             expiry: self.expire.map_or(before.expiry, |period| period.0),
         };
-        policy.node_tags.extend(
-            self.node_tags
-                .iter()
-                .map(|(key, value)| (key.clone(), value.as_str().into())),
-        );
+        policy.node_tags.extend(self.node_tags.iter().map(|(key, value)| (key.clone(), value.as_str().into())));
         policy.node_tags.retain(|_, value| value != "");
         WorkspaceChange {
-            tags: self
-                .tags
-                .iter()
-                .map(|(key, value)| (key.clone(), non_empty(value).map(Into::into)))
-                .collect(),
-            variables: self
-                .variables
-                .iter()
-                .map(|(name, value)| (name.clone(), non_empty(value)))
-                .collect(),
+            tags: self.tags.iter().map(|(key, value)| (key.clone(), non_empty(value).map(Into::into))).collect(),
+            variables: self.variables.iter().map(|(name, value)| (name.clone(), non_empty(value))).collect(),
             policy: Some(policy).filter(|policy| policy != before),
             ..WorkspaceChange::default()
         }
     }
 
     /// Removes the secrets that `--env NAME=` names, and reads the new ones, which replace variables of the same name.
-    pub(super) fn add_secrets(
-        &self,
-        before: &Workspace,
-        change: &mut WorkspaceChange,
-    ) -> CommandResult {
+    pub(super) fn add_secrets(&self, before: &Workspace, change: &mut WorkspaceChange) -> CommandResult {
         let action = format!("change workspace `{}`", self.stub);
         for name in before.secrets.iter().chain(&self.secrets) {
             let Some(value) = change.variables.remove(name) else {
@@ -113,9 +92,7 @@ impl SetArguments {
             };
             if value.is_some() {
                 let error = CommandError::usage(action, format!("`{name}` is a secret"));
-                return Err(error.next(format!(
-                    "set it with `--secret {name}`, or remove it with `--env {name}=`"
-                )));
+                return Err(error.next(format!("set it with `--secret {name}`, or remove it with `--env {name}=`")));
             }
             change.secrets.insert(name.clone(), None);
         }
@@ -135,30 +112,16 @@ impl SetArguments {
     }
 }
 
-pub(super) async fn send(
-    connection: &Connection,
-    stub: &WorkspaceStub,
-    change: &WorkspaceChange,
-) -> CommandResult {
+pub(super) async fn send(connection: &Connection, stub: &WorkspaceStub, change: &WorkspaceChange) -> CommandResult {
     let action = format!("change workspace `{stub}`");
-    connection
-        .change(&CHANGE, stub.clone(), change, &action)
-        .await
+    connection.change(&CHANGE, stub.clone(), change, &action).await
 }
 
-pub(super) async fn find(
-    connection: &Connection,
-    stub: &WorkspaceStub,
-) -> CommandResult<Workspace> {
+pub(super) async fn find(connection: &Connection, stub: &WorkspaceStub) -> CommandResult<Workspace> {
     let action = format!("find workspace `{stub}`");
     let all = connection.workspaces(&action).await?;
-    let missing = || {
-        CommandError::failed(&action, "there is no such workspace")
-            .next("`pm workspace list` lists them")
-    };
-    all.into_iter()
-        .find(|one| one.stub == *stub)
-        .ok_or_else(missing)
+    let missing = || CommandError::failed(&action, "there is no such workspace").next("`pm workspace list` lists them");
+    all.into_iter().find(|one| one.stub == *stub).ok_or_else(missing)
 }
 
 /// The limits, variables and policy of the preset, or of another workspace.
@@ -173,104 +136,39 @@ pub(super) async fn load_template(
             expiry: Some(Span::seconds(30 * 24 * 3600)),
             ..WorkspacePolicy::default()
         };
-        let limits = WorkspaceLimits {
-            instances: Some(3),
-            ..WorkspaceLimits::default()
-        };
-        return Ok((
-            limits,
-            WorkspaceChange {
-                policy: Some(policy),
-                ..WorkspaceChange::default()
-            },
-        ));
+        let limits = WorkspaceLimits { instances: Some(3), ..WorkspaceLimits::default() };
+        return Ok((limits, WorkspaceChange { policy: Some(policy), ..WorkspaceChange::default() }));
     }
-    let Workspace {
-        limits,
-        variables,
-        policy,
-        ..
-    } = find(connection, model).await?;
-    let variables = variables
-        .into_iter()
-        .map(|(name, value)| (name, Some(value)))
-        .collect();
-    Ok((
-        limits,
-        WorkspaceChange {
-            variables,
-            policy: Some(policy),
-            ..WorkspaceChange::default()
-        },
-    ))
+    let Workspace { limits, variables, policy, .. } = find(connection, model).await?;
+    let variables = variables.into_iter().map(|(name, value)| (name, Some(value))).collect();
+    Ok((limits, WorkspaceChange { variables, policy: Some(policy), ..WorkspaceChange::default() }))
 }
 
 /// The variables and the policy of a workspace, one line each.
-pub(super) fn describe(
-    Workspace {
-        tags,
-        variables,
-        secrets,
-        policy,
-        ..
-    }: &Workspace,
-) -> String {
+pub(super) fn describe(Workspace { tags, variables, secrets, policy, .. }: &Workspace) -> String {
     let pairs = |all: &std::collections::BTreeMap<String, serde_json::Value>| {
-        let items = all.iter().map(|(key, value)| {
-            format!(
-                "{key}={}",
-                value
-                    .as_str()
-                    .map_or_else(|| value.to_string(), str::to_owned)
-            )
-        });
+        let items = all
+            .iter()
+            .map(|(key, value)| format!("{key}={}", value.as_str().map_or_else(|| value.to_string(), str::to_owned)));
         items.collect::<Vec<_>>().join(" ")
     };
-    let variables: Vec<String> = variables
-        .iter()
-        .map(|(name, value)| format!("{name}={value}"))
-        .collect();
+    let variables: Vec<String> = variables.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let secrets: Vec<&str> = secrets.iter().map(VariableName::as_str).collect();
     let after = |span: Span| {
-        if span < Span::seconds(60) {
-            format!("after {span}")
-        } else {
-            format!("after {}", span.rounded())
-        }
+        if span < Span::seconds(60) { format!("after {span}") } else { format!("after {}", span.rounded()) }
     };
     let lines = [
         ("variables", variables.join(" ")),
         ("secrets", secrets.join(" ")),
         ("tags", pairs(tags)),
         ("node tags", pairs(&policy.node_tags)),
-        (
-            "domains",
-            if policy.forbids_domains {
-                "not allowed"
-            } else {
-                "allowed"
-            }
-            .to_owned(),
-        ),
-        (
-            "sleep",
-            policy.sleep.map_or_else(|| "never".to_owned(), after),
-        ),
-        (
-            "expiry",
-            policy.expiry.map_or_else(|| "never".to_owned(), after),
-        ),
+        ("domains", if policy.forbids_domains { "not allowed" } else { "allowed" }.to_owned()),
+        ("sleep", policy.sleep.map_or_else(|| "never".to_owned(), after)),
+        ("expiry", policy.expiry.map_or_else(|| "never".to_owned(), after)),
     ];
     lines
         .map(|(what, text)| {
-            format!(
-                "{what:<10} {}\n",
-                if text.is_empty() {
-                    "-".into()
-                } else {
-                    host::printable(&text)
-                }
-            )
+            format!("{what:<10} {}\n", if text.is_empty() { "-".into() } else { host::printable(&text) })
         })
         .concat()
 }

@@ -11,20 +11,13 @@ use crate::error::{CommandError, CommandResult};
 /// An address without a scheme is looked up in the logins. If it is unknown, it means `pm dev` (http) on this machine,
 /// and a cluster (https) on any other.
 pub(crate) fn resolve_url(typed: &str, logins: &Logins) -> CommandResult<String> {
-    let parts = typed
-        .split(',')
-        .map(str::trim)
-        .filter(|url| !url.is_empty());
+    let parts = typed.split(',').map(str::trim).filter(|url| !url.is_empty());
     let resolved: Option<Vec<String>> = parts.map(|url| resolve_one(url, logins)).collect();
-    resolved
-        .filter(|urls| !urls.is_empty())
-        .map(|urls| urls.join(","))
-        .ok_or_else(|| {
-            let reason = format!("`{typed}` is not the URL of a cluster");
-            CommandError::failed("reach a cluster", reason).next(
-                "a URL looks like https://10.0.0.1:4250; that of `pm dev` is http://127.0.0.1:4250",
-            )
-        })
+    resolved.filter(|urls| !urls.is_empty()).map(|urls| urls.join(",")).ok_or_else(|| {
+        let reason = format!("`{typed}` is not the URL of a cluster");
+        CommandError::failed("reach a cluster", reason)
+            .next("a URL looks like https://10.0.0.1:4250; that of `pm dev` is http://127.0.0.1:4250")
+    })
 }
 
 fn resolve_one(typed: &str, logins: &Logins) -> Option<String> {
@@ -48,15 +41,9 @@ fn resolve_one(typed: &str, logins: &Logins) -> Option<String> {
         None => format!("{rest}:{DEFAULT_API_PORT}"),
     };
     let candidates = ["https", "http"].map(|scheme| format!("{scheme}://{rest}"));
-    let known = candidates
-        .iter()
-        .find_map(|url| find_in_logins(url, logins));
+    let known = candidates.iter().find_map(|url| find_in_logins(url, logins));
     let [https, http] = candidates;
-    let default = if is_this_machine(authority.host()) {
-        http
-    } else {
-        https
-    };
+    let default = if is_this_machine(authority.host()) { http } else { https };
     Some(known.unwrap_or(default))
 }
 
@@ -69,9 +56,7 @@ fn find_in_logins(url: &str, logins: &Logins) -> Option<String> {
 
 fn is_this_machine(host: &str) -> bool {
     let address = host.trim_start_matches('[').trim_end_matches(']');
-    let is_loopback = address
-        .parse::<std::net::IpAddr>()
-        .is_ok_and(|address| address.is_loopback());
+    let is_loopback = address.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback());
     is_loopback || host.eq_ignore_ascii_case("localhost")
 }
 
@@ -99,10 +84,7 @@ mod tests {
             ("10.0.0.1:4250", "https://10.0.0.1:4250"),
             ("pm.example.com", "https://pm.example.com:4250"),
             ("127.0.0.7:4250", "https://127.0.0.7:4250"),
-            (
-                "10.0.0.1, 10.0.0.2:1,",
-                "https://10.0.0.1:4250,https://10.0.0.2:1",
-            ),
+            ("10.0.0.1, 10.0.0.2:1,", "https://10.0.0.1:4250,https://10.0.0.2:1"),
         ] {
             assert_eq!(resolve_url(typed, &logins).unwrap(), resolved, "{typed}");
         }
@@ -110,15 +92,7 @@ mod tests {
 
     #[test]
     fn invalid_url_is_quoted_in_the_error() {
-        for typed in [
-            "",
-            ",",
-            "http://",
-            "ftp://10.0.0.1",
-            "a b",
-            "http://10.0.0.1:99999",
-            "10.0.0.1:port",
-        ] {
+        for typed in ["", ",", "http://", "ftp://10.0.0.1", "a b", "http://10.0.0.1:99999", "10.0.0.1:port"] {
             let error = resolve_url(typed, &Logins::default()).unwrap_err();
             assert!(error.reason.contains(&format!("`{typed}`")), "{error}");
         }

@@ -27,13 +27,7 @@ const LINE_MAX_BYTES: usize = 16 * 1024;
 
 impl<'a> JobOutput<'a> {
     pub(super) fn new(connection: &'a Connection, job: JobId) -> Self {
-        Self {
-            connection,
-            job,
-            offset: Cell::new(0),
-            partial: RefCell::new(Vec::new()),
-            last: RefCell::new(None),
-        }
+        Self { connection, job, offset: Cell::new(0), partial: RefCell::new(Vec::new()), last: RefCell::new(None) }
     }
 
     /// Prints output as it arrives, and never returns: `follow_steps` notices the end of the job.
@@ -99,10 +93,7 @@ pub(super) struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     pub(super) fn new(connection: &'a Connection) -> Self {
-        Self {
-            connection,
-            outputs: RefCell::default(),
-        }
+        Self { connection, outputs: RefCell::default() }
     }
 
     /// Adds the parts that are new among `all`.

@@ -15,9 +15,7 @@ pub(super) struct Phase {
 impl Phase {
     /// The phases of a job, in order.
     pub(super) fn all(job: &Job) -> Vec<Self> {
-        let groups = job
-            .steps
-            .chunk_by(|first, second| titles(job, first) == titles(job, second));
+        let groups = job.steps.chunk_by(|first, second| titles(job, first) == titles(job, second));
         groups.map(|steps| Self::new(job, steps)).collect()
     }
 
@@ -28,18 +26,13 @@ impl Phase {
         let last = unfinished.unwrap_or(&steps[steps.len() - 1]);
         let mut step = steps[0].clone();
         (step.state, step.ended) = (last.state, last.ended);
-        Self {
-            step,
-            activity,
-            result,
-        }
+        Self { step, activity, result }
     }
 
     /// The line of a phase that has succeeded or failed.
     pub(super) fn line(&self) -> String {
         let times = self.step.started.zip(self.step.ended);
-        let duration =
-            times.map(|(started, ended)| format!(" ({})", ended.since(started).rounded()));
+        let duration = times.map(|(started, ended)| format!(" ({})", ended.since(started).rounded()));
         let duration = duration.unwrap_or_default();
         if self.step.state == JobState::Failed {
             format!("  {} FAILED{duration}", self.activity)
@@ -59,12 +52,8 @@ fn titles(job: &Job, step: &Step) -> (&'static str, &'static str) {
         (_, StepName::Prepare | StepName::Package) => ("Building the release", "Built the release"),
         (_, StepName::Release) => ("Running the release commands", "Ran the release commands"),
         (JobKind::Run, _) | (_, StepName::Run) => ("Running the command", "Ran the command"),
-        (_, StepName::Place | StepName::Register) => {
-            ("Installing the release", "Installed the release")
-        }
-        (_, StepName::Start | StepName::Healthy) => {
-            ("Starting the instances", "Started the instances")
-        }
+        (_, StepName::Place | StepName::Register) => ("Installing the release", "Installed the release"),
+        (_, StepName::Start | StepName::Healthy) => ("Starting the instances", "Started the instances"),
         (JobKind::Stop | JobKind::Delete, StepName::Drain) | (_, StepName::Stop) => {
             ("Stopping the instances", "Stopped the instances")
         }
@@ -122,18 +111,12 @@ mod tests {
 
     #[test]
     fn process_that_crashes_is_not_called_started() {
-        assert_eq!(
-            lines("start healthy", "failed"),
-            ["  Starting the instances FAILED (2s)"]
-        );
+        assert_eq!(lines("start healthy", "failed"), ["  Starting the instances FAILED (2s)"]);
     }
 
     #[test]
     fn exclusive_release_starts_during_the_switch() {
-        assert_eq!(
-            lines("route promote", "succeeded"),
-            ["  Started and switched the traffic (2s)"]
-        );
+        assert_eq!(lines("route promote", "succeeded"), ["  Started and switched the traffic (2s)"]);
     }
 
     #[test]

@@ -10,33 +10,16 @@ use super::{RecognitionOptions, recognise};
 
 /// A folder of `tests/platforms`, and texts that must appear in the messages or the manifest.
 const EXPECTED: [(&str, &[&str]); 40] = [
-    (
-        "app-json-every-key",
-        &[
-            "`SECRET` has no value",
-            "`db` is a PostgreSQL",
-            "add-on `scheduler`",
-        ],
-    ),
-    (
-        "app-json-trailing-comma",
-        &["app.json is not valid JSON", "exec node index.js"],
-    ),
+    ("app-json-every-key", &["`SECRET` has no value", "`db` is a PostgreSQL", "add-on `scheduler`"]),
+    ("app-json-trailing-comma", &["app.json is not valid JSON", "exec node index.js"]),
     ("app-json-wrong-types", &["exec node index.js"]),
     (
         "divio-dockerfile",
-        &[
-            "Procfile:2: `start migrate`",
-            "Dockerfile is not read",
-            "pm env import divio-dockerfile .env-local",
-        ],
+        &["Procfile:2: `start migrate`", "Dockerfile is not read", "pm env import divio-dockerfile .env-local"],
     ),
     ("dotcloud-anchors", &["`jobs` names no process"]),
     ("dotcloud-approot-number", &["document_root: \"code/42\""]),
-    (
-        "dotcloud-approot-outside",
-        &["`../other` of `www` is outside the source"],
-    ),
+    ("dotcloud-approot-outside", &["`../other` of `www` is outside the source"]),
     ("dotcloud-approot-slashes", &["document_root: \"code/web\""]),
     ("dotcloud-byte-order-mark", &["document_root: \"code\""]),
     (
@@ -64,68 +47,30 @@ const EXPECTED: [(&str, &[&str]); 40] = [
             "RACK_ENV: \"staging\"",
         ],
     ),
-    (
-        "dotcloud-every-type",
-        &["`a4` is left out: `opa`", "DOTCLOUD_C1_MONGODB_URL"],
-    ),
-    (
-        "dotcloud-indented-by-tab",
-        &["dotcloud.yml:2: this is not YAML: a tab"],
-    ),
+    ("dotcloud-every-type", &["`a4` is left out: `opa`", "DOTCLOUD_C1_MONGODB_URL"]),
+    ("dotcloud-indented-by-tab", &["dotcloud.yml:2: this is not YAML: a tab"]),
     ("dotcloud-list-at-top", &["a service such as"]),
     ("dotcloud-name-number", &["- name: 2"]),
-    (
-        "dotcloud-name-too-long",
-        &["`abcdefghijklmnopq` is not a valid name"],
-    ),
-    (
-        "dotcloud-name-underscore",
-        &["would both be called `my-site`"],
-    ),
-    (
-        "dotcloud-name-with-hyphen",
-        &["`my-site` is not a valid name"],
-    ),
+    ("dotcloud-name-too-long", &["`abcdefghijklmnopq` is not a valid name"]),
+    ("dotcloud-name-underscore", &["would both be called `my-site`"]),
+    ("dotcloud-name-with-hyphen", &["`my-site` is not a valid name"]),
     ("dotcloud-nginx", &["nginx.conf is not read"]),
-    (
-        "dotcloud-port-kind-unknown",
-        &["`https`, which is not http"],
-    ),
+    ("dotcloud-port-kind-unknown", &["`https`, which is not http"]),
     ("dotcloud-process-and-processes", &["only one is allowed"]),
     ("dotcloud-quoted-and-flow", &["wsgi:application"]),
     ("dotcloud-service-empty", &["`www` needs a mapping"]),
-    (
-        "dotcloud-supervisord",
-        &[
-            "quantity: 3",
-            "--rate=50%%",
-            "stop: {signal: QUIT, grace: 60s}",
-            "work-report=1",
-        ],
-    ),
+    ("dotcloud-supervisord", &["quantity: 3", "--rate=50%%", "stop: {signal: QUIT, grace: 60s}", "work-report=1"]),
     ("dotcloud-systempackages-string", &["must be a list"]),
-    (
-        "dotcloud-two-http-ports",
-        &["port `admin` of `www` is not reachable"],
-    ),
+    ("dotcloud-two-http-ports", &["port `admin` of `www` is not reachable"]),
     ("dotcloud-type-missing", &["`www` needs a `type`"]),
     ("dotcloud-word-at-top", &["a service such as"]),
-    (
-        "dotcloud-yes-in-environment",
-        &["`DEBUG` stays `yes`", "VERSION: \"1.10\""],
-    ),
+    ("dotcloud-yes-in-environment", &["`DEBUG` stays `yes`", "VERSION: \"1.10\""]),
     ("procfile-empty", &["the Procfile names no process"]),
     ("procfile-misnamed", &["not spelled `Procfile`"]),
     ("procfile-no-web", &["worker=1"]),
     ("procfile-odd-lines", &["# not a remark"]),
-    (
-        "several-platforms",
-        &["dotcloud.yml is not read", "thirty.ini is not read"],
-    ),
-    (
-        "thirty-entrypoint-bad",
-        &["`app.application` is not an entry point"],
-    ),
+    ("several-platforms", &["dotcloud.yml is not read", "thirty.ini is not read"]),
+    ("thirty-entrypoint-bad", &["`app.application` is not an entry point"]),
     (
         "thirty-every-key",
         &[
@@ -136,32 +81,17 @@ const EXPECTED: [(&str, &[&str]); 40] = [
             "celeryd --concurrency=2",
         ],
     ),
-    (
-        "thirty-odd-syntax",
-        &[
-            "cd /app/current/web",
-            "long: \"one\\ntwo\"",
-            "Rate: \"50%\"",
-        ],
-    ),
-    (
-        "thirty-wsgi-and-django",
-        &["the entry point is used", "app:application"],
-    ),
+    ("thirty-odd-syntax", &["cd /app/current/web", "long: \"one\\ntwo\"", "Rate: \"50%\""]),
+    ("thirty-wsgi-and-django", &["the entry point is used", "app:application"]),
 ];
 
 fn folder(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/platforms")
-        .join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/platforms").join(name)
 }
 
 /// All messages about a folder, and its manifest.
 fn output_for(name: &str) -> String {
-    let options = RecognitionOptions {
-        existing: None,
-        ..RecognitionOptions::new(project::Approach::Language)
-    };
+    let options = RecognitionOptions { existing: None, ..RecognitionOptions::new(project::Approach::Language) };
     match recognise(&folder(name), None, options) {
         Err(unknown) => unknown.to_string(),
         Ok(taken) => {
@@ -180,16 +110,11 @@ fn projects_from_other_platforms_are_never_silently_misread() {
     for (name, expected) in EXPECTED {
         let output = output_for(name);
         for part in expected {
-            assert!(
-                output.contains(part),
-                "{name}: {part} is missing in\n{output}"
-            );
+            assert!(output.contains(part), "{name}: {part} is missing in\n{output}");
         }
     }
     let folders = fs::read_dir(folder("")).unwrap();
-    let folders: BTreeSet<String> = folders
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .collect();
+    let folders: BTreeSet<String> = folders.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     let expected = EXPECTED.map(|(name, _)| name.to_owned());
     assert_eq!(folders, BTreeSet::from(expected));
 }

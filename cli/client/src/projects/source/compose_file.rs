@@ -26,15 +26,10 @@ impl Source {
     /// Copies a compose file into a directory with its name.
     pub(super) fn from_compose_file(path: &Path) -> CommandResult<Option<Self>> {
         let location = path.to_string_lossy();
-        let bytes = stem(&location)
-            .filter(|_| path.is_file())
-            .and_then(|_| read(fs::File::open(path).ok()?).ok());
+        let bytes = stem(&location).filter(|_| path.is_file()).and_then(|_| read(fs::File::open(path).ok()?).ok());
         // A file with a usual name belongs to its directory, which has its `.env` and what it mounts.
-        let bytes =
-            bytes.filter(|bytes| !common::manifest::is_manifest(bytes) && !is_usual(&location));
-        bytes
-            .map(|bytes| Self::with_compose_file(&location, &bytes))
-            .transpose()
+        let bytes = bytes.filter(|bytes| !common::manifest::is_manifest(bytes) && !is_usual(&location));
+        bytes.map(|bytes| Self::with_compose_file(&location, &bytes)).transpose()
     }
 
     /// Downloads a compose file into a directory with its name.
@@ -44,11 +39,7 @@ impl Source {
             let client = node::http::following_redirects().timeout(TIMEOUT).build()?;
             let mut response = client.get(url).send().await?.error_for_status()?;
             let mut bytes = Vec::new();
-            while let Some(chunk) = response
-                .chunk()
-                .await?
-                .filter(|_| bytes.len() <= MANIFEST_MAX_BYTES)
-            {
+            while let Some(chunk) = response.chunk().await?.filter(|_| bytes.len() <= MANIFEST_MAX_BYTES) {
                 bytes.extend(chunk);
             }
             Ok(bytes)
@@ -56,11 +47,9 @@ impl Source {
         let runtime = host::single_threaded_runtime();
         let runtime = runtime.map_err(|error| CommandError::file(&action, &error))?;
         // Callers may be in another runtime.
-        let downloaded =
-            std::thread::scope(|scope| scope.spawn(move || runtime.block_on(download)).join());
-        let bytes = downloaded
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-            .map_err(|error: reqwest::Error| {
+        let downloaded = std::thread::scope(|scope| scope.spawn(move || runtime.block_on(download)).join());
+        let bytes =
+            downloaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(|error: reqwest::Error| {
                 CommandError::new(code::FILE, &action, host::error_chain(&error.without_url()))
             })?;
         Self::with_compose_file(url, &bytes)
@@ -73,19 +62,13 @@ impl Source {
             return Err(CommandError::new(code::FILE, action, reason));
         }
         let parent = location.rsplit('/').nth(1).filter(|_| is_usual(location));
-        let name = parent
-            .or_else(|| stem(location))
-            .filter(|name| !name.trim_matches('.').is_empty());
+        let name = parent.or_else(|| stem(location)).filter(|name| !name.trim_matches('.').is_empty());
         let fetched = create_temp_dir(&action)?;
         let directory = fetched.path().join(name.unwrap_or("source"));
         fs::create_dir(&directory)
             .and_then(|()| fs::write(directory.join("compose.yaml"), bytes))
             .map_err(|error| CommandError::file(&action, &error))?;
-        Ok(Self {
-            directory,
-            is_repository: false,
-            fetched: Some(fetched),
-        })
+        Ok(Self { directory, is_repository: false, fetched: Some(fetched) })
     }
 }
 
@@ -96,7 +79,6 @@ fn is_usual(location: &str) -> bool {
 
 fn read(file: fs::File) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    file.take(MANIFEST_MAX_BYTES as u64 + 1)
-        .read_to_end(&mut bytes)?;
+    file.take(MANIFEST_MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }

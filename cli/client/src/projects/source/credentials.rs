@@ -15,8 +15,7 @@ use crate::projects::temporary::TemporaryDirectory;
 const USER: &str = "PM_GIT_USER";
 const PASSWORD: &str = "PM_GIT_PASSWORD";
 /// A shell command that gives both to git. The shell does not interpret the values of the variables.
-const HELPER: &str =
-    r#"!f() { printf 'username=%s\npassword=%s\n' "$PM_GIT_USER" "$PM_GIT_PASSWORD"; }; f"#;
+const HELPER: &str = r#"!f() { printf 'username=%s\npassword=%s\n' "$PM_GIT_USER" "$PM_GIT_PASSWORD"; }; f"#;
 
 /// The credentials for one repository. By default there are none, and the user's own configuration of git applies.
 #[derive(Debug, Default)]
@@ -43,16 +42,12 @@ impl Credentials {
                 (PASSWORD, password.reveal().into()),
                 ("GIT_CONFIG_COUNT", "1".into()),
                 // Limited to this host, because submodules may be on anyone's server.
-                (
-                    "GIT_CONFIG_KEY_0",
-                    format!("credential.{}.helper", host_of(address)).into(),
-                ),
+                ("GIT_CONFIG_KEY_0", format!("credential.{}.helper", host_of(address)).into()),
                 ("GIT_CONFIG_VALUE_0", HELPER.into()),
             ]);
         }
         let files = TemporaryDirectory::new();
-        let files =
-            files.map_err(|error| CommandError::file("create a directory for keys", &error))?;
+        let files = files.map_err(|error| CommandError::file("create a directory for keys", &error))?;
         let (key, known) = (files.path().join("key"), files.path().join("known_hosts"));
         let mut ssh = format!(
             "ssh -o BatchMode=yes -o ConnectTimeout=15 -o ServerAliveInterval=15 -o StrictHostKeyChecking=yes -o UserKnownHostsFile={}",
@@ -65,16 +60,10 @@ impl Credentials {
                 .map_err(|error| CommandError::file("store the SSH key for git", &error))?;
             ssh += &format!(" -o IdentitiesOnly=yes -i {}", key.display());
         }
-        host::write_private(
-            &known,
-            keys.known_hosts.as_deref().unwrap_or_default().as_bytes(),
-        )
-        .map_err(|error| CommandError::file("store the known SSH hosts for git", &error))?;
+        host::write_private(&known, keys.known_hosts.as_deref().unwrap_or_default().as_bytes())
+            .map_err(|error| CommandError::file("store the known SSH hosts for git", &error))?;
         variables.push(("GIT_SSH_COMMAND", ssh.into()));
-        Ok(Self {
-            variables,
-            _files: Some(files),
-        })
+        Ok(Self { variables, _files: Some(files) })
     }
 
     /// True if nobody can read messages or answer questions.
@@ -98,11 +87,7 @@ fn host_of(address: &str) -> String {
 
 /// The public part of a private key.
 pub(crate) fn public_part(private: &Path) -> io::Result<String> {
-    let output = Command::new("ssh-keygen")
-        .arg("-y")
-        .arg("-f")
-        .arg(private)
-        .output()?;
+    let output = Command::new("ssh-keygen").arg("-y").arg("-f").arg(private).output()?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         return Err(io::Error::other(stderr.trim().to_owned()));

@@ -21,10 +21,7 @@ pub(crate) struct FolderArguments {
 
 impl From<FolderArguments> for ProjectFolder {
     fn from(arguments: FolderArguments) -> Self {
-        Self {
-            directory: arguments.dir,
-            manifest: arguments.manifest,
-        }
+        Self { directory: arguments.dir, manifest: arguments.manifest }
     }
 }
 
@@ -33,21 +30,12 @@ impl Source {
     pub(crate) fn enter(&mut self, folder: &ProjectFolder) -> CommandResult<Option<PathBuf>> {
         let top = self.directory.clone();
         let missing = |what: &str, path: &str| {
-            CommandError::new(
-                code::FILE,
-                "find the application",
-                format!("the source has no {what} `{path}`"),
-            )
-            .next("correct --dir or --manifest")
+            CommandError::new(code::FILE, "find the application", format!("the source has no {what} `{path}`"))
+                .next("correct --dir or --manifest")
         };
         if let Some(path) = &folder.directory {
             let found = resolve_within(&top, &top, path);
-            if let Some(file) = found
-                .as_deref()
-                .map(Self::from_compose_file)
-                .transpose()?
-                .flatten()
-            {
+            if let Some(file) = found.as_deref().map(Self::from_compose_file).transpose()?.flatten() {
                 *self = file;
                 return Ok(None);
             }
@@ -55,12 +43,8 @@ impl Source {
             self.directory = directory.ok_or_else(|| missing("directory", path))?;
         }
         let find = |path: &String| {
-            let mut found = [&self.directory, &top]
-                .into_iter()
-                .filter_map(|base| resolve_within(&top, base, path));
-            found
-                .find(|file| file.is_file())
-                .ok_or_else(|| missing("file", path))
+            let mut found = [&self.directory, &top].into_iter().filter_map(|base| resolve_within(&top, base, path));
+            found.find(|file| file.is_file()).ok_or_else(|| missing("file", path))
         };
         folder.manifest.as_ref().map(find).transpose()
     }
@@ -68,9 +52,6 @@ impl Source {
 
 /// The real path of `path` below `base`, unless it leads out of `top`: the files may be from strangers.
 fn resolve_within(top: &Path, base: &Path, path: &str) -> Option<PathBuf> {
-    let real = base
-        .join(path.replace('\\', "/").trim_start_matches('/'))
-        .canonicalize()
-        .ok()?;
+    let real = base.join(path.replace('\\', "/").trim_start_matches('/')).canonicalize().ok()?;
     real.starts_with(top.canonicalize().ok()?).then_some(real)
 }

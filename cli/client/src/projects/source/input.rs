@@ -15,14 +15,8 @@ use crate::projects::manifest::MANIFEST_FILE;
 
 const ACTION: &str = "read an archive from standard input";
 /// The offsets and signatures of tar, zip, gzip, bzip2, xz and zstd.
-const SIGNATURES: [(usize, &[u8]); 6] = [
-    (257, b"ustar"),
-    (0, b"PK\x03\x04"),
-    (0, b"\x1f\x8b"),
-    (0, b"BZh"),
-    (0, b"\xfd7zXZ"),
-    (0, b"\x28\xb5\x2f\xfd"),
-];
+const SIGNATURES: [(usize, &[u8]); 6] =
+    [(257, b"ustar"), (0, b"PK\x03\x04"), (0, b"\x1f\x8b"), (0, b"BZh"), (0, b"\xfd7zXZ"), (0, b"\x28\xb5\x2f\xfd")];
 
 impl Source {
     /// Unpacks a zip file, or a tar archive with any compression that `tar` recognizes.
@@ -49,13 +43,9 @@ impl Source {
             limited.read_to_end(&mut head).map_err(failed)?;
         }
         if head.is_empty() {
-            return Err(CommandError::usage(ACTION, "there is none")
-                .next("send the project: git archive HEAD | ssh …"));
+            return Err(CommandError::usage(ACTION, "there is none").next("send the project: git archive HEAD | ssh …"));
         }
-        if SIGNATURES
-            .iter()
-            .any(|&(at, bytes)| head.get(at..at + bytes.len()) == Some(bytes))
-        {
+        if SIGNATURES.iter().any(|&(at, bytes)| head.get(at..at + bytes.len()) == Some(bytes)) {
             let source = Self::unpack_stream(name, head.as_slice().chain(input))?;
             if let Some(fetched) = &source.fetched {
                 let root = fetched.path().join(name).canonicalize().map_err(failed)?;
@@ -65,11 +55,7 @@ impl Source {
         }
         let fetched = create_temp_dir(ACTION)?;
         fs::write(fetched.path().join(MANIFEST_FILE), head).map_err(failed)?;
-        Ok(Self {
-            directory: fetched.path().to_owned(),
-            is_repository: false,
-            fetched: Some(fetched),
-        })
+        Ok(Self { directory: fetched.path().to_owned(), is_repository: false, fetched: Some(fetched) })
     }
 
     fn unpack_stream(name: &str, mut input: impl BufRead) -> CommandResult<Self> {
@@ -84,10 +70,7 @@ impl Source {
         let mut file = File::create(&path).map_err(failed)?;
         let size = io::copy(&mut input.take(SOURCE_MAX_BYTES + 1), &mut file).map_err(failed)?;
         if size > SOURCE_MAX_BYTES {
-            let reason = format!(
-                "it is larger than {}, the limit of a source",
-                ByteSize(SOURCE_MAX_BYTES)
-            );
+            let reason = format!("it is larger than {}, the limit of a source", ByteSize(SOURCE_MAX_BYTES));
             return Err(CommandError::new(code::FILE, ACTION, reason));
         }
         unpacked(&path, end, &unpack)

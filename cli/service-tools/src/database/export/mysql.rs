@@ -8,10 +8,8 @@ use crate::error::ToolError;
 
 /// Options that only some versions of `mysqldump` have. Without the first, it writes statements for replicas that need
 /// more rights than an application has. The second adds the old rows of tables `WITH SYSTEM VERSIONING`.
-const OPTIONS: [(&str, &str); 2] = [
-    ("--set-gtid-purged", "--set-gtid-purged=OFF"),
-    ("--dump-history", "--dump-history"),
-];
+const OPTIONS: [(&str, &str); 2] =
+    [("--set-gtid-purged", "--set-gtid-purged=OFF"), ("--dump-history", "--dump-history")];
 /// A query for the statement that gives a database the defaults of this one.
 const DEFAULTS: &str = "SELECT CONCAT('/*!40101 ALTER DATABASE CHARACTER SET ', @@character_set_database, \
     ' COLLATE ', @@collation_database, ' */;')";
@@ -29,9 +27,7 @@ pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, Too
     let known = OPTIONS.iter().filter(|(name, _)| help.contains(name));
     program.args(known.map(|(_, option)| option));
     for view in database.query(BROKEN_VIEWS)?.lines() {
-        print_notice(&format!(
-            "left out the view `{view}`, which no longer works"
-        ));
+        print_notice(&format!("left out the view `{view}`, which no longer works"));
         program.arg(format!("--ignore-table={view}"));
     }
     let first = match kind {

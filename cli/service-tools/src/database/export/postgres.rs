@@ -29,10 +29,7 @@ enum Fact {
 pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, ToolError> {
     let mut program = database.command(database.kind.client.export);
     let (mut first, mut unreadable) = (String::new(), Vec::new());
-    let query = format!(
-        "WITH settings AS ({POSTGRES_SETTINGS})\n{}",
-        include_str!("postgres.sql")
-    );
+    let query = format!("WITH settings AS ({POSTGRES_SETTINGS})\n{}", include_str!("postgres.sql"));
     for row in database.query(&query)?.lines() {
         let fact = serde_json::from_str(row)
             .map_err(|error| failed(format!("could not read the server's answer: {error}")))?;
@@ -42,11 +39,7 @@ pub(super) fn prepare(database: &Database, kind: DumpKind) -> Result<Export, Too
                 first.insert_str(0, &format!("{POSTGRES_BACKUP_START}{owner};"));
             }
             (Fact::Property(statement), _) => first += &statement,
-            (Fact::Path(path), _) => first.extend([
-                "SELECT pg_catalog.set_config('search_path', ",
-                &path,
-                ", false);",
-            ]),
+            (Fact::Path(path), _) => first.extend(["SELECT pg_catalog.set_config('search_path', ", &path, ", false);"]),
             (Fact::Skipped(table), _) => {
                 program.arg(format!("--exclude-table={table}"));
             }

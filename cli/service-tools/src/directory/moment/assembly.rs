@@ -8,8 +8,8 @@ use std::path::{Component, Path, PathBuf};
 
 use common::assignment::DISK_RESERVE_BYTES;
 use rustix::fs::{
-    AtFlags, CWD, FallocateFlags, FileType, Mode, Timespec, Timestamps, XattrFlags, fallocate,
-    lsetxattr, mknodat, utimensat,
+    AtFlags, CWD, FallocateFlags, FileType, Mode, Timespec, Timestamps, XattrFlags, fallocate, lsetxattr, mknodat,
+    utimensat,
 };
 
 use super::{Block, Entry};
@@ -37,19 +37,14 @@ impl Assembly {
         let file = self.open(block.file)?;
         let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         // Not every file system has holes.
-        if bytes.iter().all(|byte| *byte == 0)
-            && fallocate(&file, hole, block.offset, bytes.len() as u64).is_ok()
-        {
+        if bytes.iter().all(|byte| *byte == 0) && fallocate(&file, hole, block.offset, bytes.len() as u64).is_ok() {
             return Ok(());
         }
         file.write_all_at(bytes, block.offset)
     }
 
     /// Gives the files among these entries their sizes.
-    pub(super) fn set_sizes<'a>(
-        &self,
-        entries: impl IntoIterator<Item = &'a Entry>,
-    ) -> io::Result<()> {
+    pub(super) fn set_sizes<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) -> io::Result<()> {
         let mut files = entries.into_iter().filter(|entry| entry.is_file());
         files.try_for_each(|entry| self.open(entry.file)?.set_len(entry.size))
     }
@@ -74,10 +69,7 @@ impl Assembly {
         let mut created = Vec::new();
         for entry in entries {
             let name = Path::new(&entry.path);
-            if !name
-                .components()
-                .all(|part| matches!(part, Component::CurDir | Component::Normal(_)))
-            {
+            if !name.components().all(|part| matches!(part, Component::CurDir | Component::Normal(_))) {
                 return Err(io::Error::other("a file is outside its directory"));
             }
             let path = target.join(name);
@@ -156,13 +148,7 @@ fn set_attributes(entry: &Entry, path: &Path) -> io::Result<()> {
     if entry.target.is_none() {
         fs::set_permissions(path, Permissions::from_mode(entry.mode))?;
     }
-    let time = Timespec {
-        tv_sec: entry.modified.0,
-        tv_nsec: entry.modified.1,
-    };
-    let times = Timestamps {
-        last_access: time,
-        last_modification: time,
-    };
+    let time = Timespec { tv_sec: entry.modified.0, tv_nsec: entry.modified.1 };
+    let times = Timestamps { last_access: time, last_modification: time };
     Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
 }

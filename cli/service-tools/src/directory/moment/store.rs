@@ -41,10 +41,7 @@ pub(in crate::directory) struct StoredCopy {
 impl StoredCopy {
     pub(in crate::directory) fn open(root: &Path) -> io::Result<Self> {
         fs::create_dir_all(root)?;
-        let copy = Self {
-            root: root.to_owned(),
-            directory: File::open(root)?,
-        };
+        let copy = Self { root: root.to_owned(), directory: File::open(root)? };
         // A process whose leader was lost may take a moment to end.
         copy.directory.lock()?;
         if copy.has(CHANGES) {
@@ -59,11 +56,7 @@ impl StoredCopy {
     }
 
     /// Receives a newer copy. If that fails, the present one stays.
-    pub(in crate::directory) fn receive(
-        &self,
-        input: impl BufRead,
-        output: impl Write,
-    ) -> io::Result<()> {
+    pub(in crate::directory) fn receive(&self, input: impl BufRead, output: impl Write) -> io::Result<()> {
         remove_if_present(&self.path(PARTIAL_TREE))?;
         self.drop_arrivals()?;
         match self.receive_changes(input, output) {
@@ -152,9 +145,7 @@ impl StoredCopy {
         let entries: Vec<Entry> = names.into_values().collect();
         files.set_sizes(entries.iter().filter(|one| changed.contains(&one.file)))?;
         files.retain(&entries)?;
-        replace_file(&self.path(INDEX), |file| {
-            write(file, &head).and_then(|()| write(file, &entries))
-        })?;
+        replace_file(&self.path(INDEX), |file| write(file, &head).and_then(|()| write(file, &entries)))?;
         sync(&self.root)?;
         fs::remove_file(self.path(CHANGES))?;
         self.directory.sync_all()
@@ -210,10 +201,7 @@ impl StoredCopy {
     }
 
     /// Reads from the index, which has the head of the copy and then its entries. Without one, both are empty.
-    fn read_index<T: Default>(
-        &self,
-        part: impl FnOnce(&mut BufReader<File>) -> io::Result<T>,
-    ) -> io::Result<T> {
+    fn read_index<T: Default>(&self, part: impl FnOnce(&mut BufReader<File>) -> io::Result<T>) -> io::Result<T> {
         match File::open(self.path(INDEX)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
             file => part(&mut BufReader::new(file?)),

@@ -76,10 +76,7 @@ pub(in crate::directory) fn send_move(
     drop(freeze.and_then(Freeze::end));
     sender.send_names()?;
     let next = sender.tracker.into_index().next;
-    write(
-        &mut sender.output,
-        &Message::End(CopyHead { id: new_id(), next }),
-    )?;
+    write(&mut sender.output, &Message::End(CopyHead { id: new_id(), next }))?;
     sender.output.flush()
 }
 
@@ -114,29 +111,21 @@ pub(in crate::directory) fn send_round(
         Message::End(CopyHead { id, next })
     };
     if has_read || has_changed {
-        save(&index, indexes, id, base).map_err(|error| {
-            io::Error::other(format!("their machine could not save their index: {error}"))
-        })?;
+        save(&index, indexes, id, base)
+            .map_err(|error| io::Error::other(format!("their machine could not save their index: {error}")))?;
     }
     write(&mut sender.output, &end)?;
     sender.output.flush().map(|()| frozen)
 }
 
 impl<W: Write> Sender<W> {
-    fn new(
-        parts: Vec<Part>,
-        indexes: &Path,
-        input: &mut impl BufRead,
-        mut output: W,
-    ) -> io::Result<Self> {
+    fn new(parts: Vec<Part>, indexes: &Path, input: &mut impl BufRead, mut output: W) -> io::Result<Self> {
         let mut line = String::new();
         input.read_line(&mut line)?;
         let head: CopyHead = serde_json::from_str(&line)?;
         // An index that is missing, or that a power cut has truncated, only costs a complete copy.
         let saved = File::open(indexes.join(head.id.to_string()));
-        let index = saved
-            .and_then(|file| read::<Index>(&mut BufReader::new(file)))
-            .ok();
+        let index = saved.and_then(|file| read::<Index>(&mut BufReader::new(file))).ok();
         let is_known = index.is_some();
         if !is_known {
             write(&mut output, &Message::Reset)?;
@@ -144,16 +133,11 @@ impl<W: Write> Sender<W> {
         let mut index = index.unwrap_or_default();
         index.next = head.next;
         let tracker = Tracker::new(parts, index);
-        Ok(Self {
-            base: is_known.then(|| (head.id, tracker.entries().to_vec())),
-            tracker,
-            output,
-        })
+        Ok(Self { base: is_known.then(|| (head.id, tracker.entries().to_vec())), tracker, output })
     }
 
     fn catch_up(&mut self) -> io::Result<Option<Duration>> {
-        self.tracker
-            .catch_up(&mut |block, bytes| write_block(&mut self.output, block, bytes))
+        self.tracker.catch_up(&mut |block, bytes| write_block(&mut self.output, block, bytes))
     }
 
     /// Makes the last pass of a round, unless the one before shows that it would only pause the application in vain.
@@ -162,9 +146,7 @@ impl<W: Write> Sender<W> {
             return Err(freeze_too_short());
         }
         let mut buffer = BufWriter::with_capacity(FROZEN_BUFFER_BYTES, &mut self.output);
-        let frozen = frozen_pass(&mut self.tracker, &mut |block, bytes| {
-            write_block(&mut buffer, block, bytes)
-        })?;
+        let frozen = frozen_pass(&mut self.tracker, &mut |block, bytes| write_block(&mut buffer, block, bytes))?;
         buffer.flush()?;
         frozen.ok_or_else(freeze_too_short)
     }
@@ -198,10 +180,7 @@ fn save(index: &Index, indexes: &Path, id: u64, base: Option<u64>) -> io::Result
 }
 
 /// Writes a file that is complete or unchanged, also after a power cut.
-pub(super) fn replace_file(
-    path: &Path,
-    fill: impl FnOnce(&mut File) -> io::Result<()>,
-) -> io::Result<()> {
+pub(super) fn replace_file(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let partial = path.with_extension("new");
     let mut file = File::create(&partial)?;
     fill(&mut file)?;
@@ -226,6 +205,5 @@ pub(super) fn write(output: &mut impl Write, content: &impl Serialize) -> io::Re
 }
 
 pub(super) fn read<T: DeserializeOwned>(input: &mut impl Read) -> io::Result<T> {
-    rmp_serde::from_read(input)
-        .map_err(|error| io::Error::other(format!("the copy is incomplete or damaged: {error}")))
+    rmp_serde::from_read(input).map_err(|error| io::Error::other(format!("the copy is incomplete or damaged: {error}")))
 }

@@ -10,11 +10,7 @@ use super::*;
 use crate::directory::transfer::install;
 
 fn shell(directory: &Path, script: &str) -> String {
-    let output = Command::new("bash")
-        .args(["-ec", script])
-        .current_dir(directory)
-        .output()
-        .unwrap();
+    let output = Command::new("bash").args(["-ec", script]).current_dir(directory).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
@@ -23,9 +19,7 @@ fn shell(directory: &Path, script: &str) -> String {
 fn copy_with(root: &Path, change: impl FnOnce()) -> usize {
     let assembly = Assembly::new(root.join("numbered")).unwrap();
     let mut tracker = Tracker::new(vec![Part::all_of(&root.join("live"))], Index::default());
-    tracker
-        .catch_up(&mut |block, bytes| assembly.write(block, bytes))
-        .unwrap();
+    tracker.catch_up(&mut |block, bytes| assembly.write(block, bytes)).unwrap();
     change();
     let mut sent = 0;
     let last_pass = tracker.pass(&mut |block, bytes| {
@@ -35,9 +29,7 @@ fn copy_with(root: &Path, change: impl FnOnce()) -> usize {
     last_pass.unwrap();
     assembly.set_sizes(tracker.entries()).unwrap();
     fs::create_dir(root.join("copy")).unwrap();
-    assembly
-        .link(&root.join("copy"), tracker.entries())
-        .unwrap();
+    assembly.link(&root.join("copy"), tracker.entries()).unwrap();
     assembly.remove().unwrap();
     sent
 }
@@ -54,15 +46,15 @@ fn the_last_pass_carries_only_the_changes_and_the_copy_is_exact() {
     );
 
     let sent = copy_with(root, || {
-        shell(root, "cd live; mv old new; echo changed 1<>new/big; ln new/big second; rm gone; mkdir gone
-            truncate -s 70000 shrunk; fallocate -p -o 65536 -l 65536 punched; chmod 400 empty; chmod 750 .");
+        shell(
+            root,
+            "cd live; mv old new; echo changed 1<>new/big; ln new/big second; rm gone; mkdir gone
+            truncate -s 70000 shrunk; fallocate -p -o 65536 -l 65536 punched; chmod 400 empty; chmod 750 .",
+        );
     });
 
     let list = r"find . -printf '%p %M %n %T@ %l\n' -type f -exec md5sum {} + | sort";
-    assert_eq!(
-        shell(&root.join("copy"), list),
-        shell(&root.join("live"), list)
-    );
+    assert_eq!(shell(&root.join("copy"), list), shell(&root.join("live"), list));
     assert!(sent < 200_000, "{sent}");
     assert!(fs::metadata(root.join("copy/sparse")).unwrap().blocks() < 1_000);
 }
@@ -84,9 +76,7 @@ print(flush=True); os.read(0, 1); page[0] = 50";
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    BufReader::new(writer.stdout.take().unwrap())
-        .read_line(&mut String::new())
-        .unwrap();
+    BufReader::new(writer.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
 
     copy_with(root, || assert!(writer.wait().unwrap().success()));
 
@@ -101,10 +91,7 @@ struct Standby {
 impl Standby {
     fn of(script: &str) -> Self {
         let root = tempfile::tempdir().unwrap();
-        shell(
-            root.path(),
-            "mkdir -p live/data other/data; echo stale >other/data/stale",
-        );
+        shell(root.path(), "mkdir -p live/data other/data; echo stale >other/data/stale");
         let standby = Self { root };
         standby.change(script);
         standby
@@ -140,8 +127,7 @@ impl Standby {
     }
 
     fn list(&self, machine: &str) -> String {
-        let list =
-            r"find . -mindepth 1 -printf '%p %M %U %n %T@ %l\n' -type f -exec md5sum {} + | sort";
+        let list = r"find . -mindepth 1 -printf '%p %M %U %n %T@ %l\n' -type f -exec md5sum {} + | sort";
         shell(&self.path(machine).join("data"), list)
     }
 
@@ -162,18 +148,12 @@ fn rounds_carry_only_the_changes_and_the_copy_stays_exact() {
     assert!(standby.round() < 20, "nothing has changed");
 
     for (change, most) in [
-        (
-            "mv old new; ln new/big second; rm gone; mkdir gone; chmod 400 small1",
-            2_000,
-        ),
+        ("mv old new; ln new/big second; rm gone; mkdir gone; chmod 400 small1", 2_000),
         ("echo changed 1<>new/big", 70_000),
         ("mv log log.1; echo first >log", 2_000),
         ("cp saved next; echo changed 1<>next; mv next saved", 70_000),
         ("truncate -s 70000 saved", 70_000),
-        (
-            "truncate -s 1M saved; fallocate -p -o 0 -l 1M punched",
-            1_200_000,
-        ),
+        ("truncate -s 1M saved; fallocate -p -o 0 -l 1M punched", 1_200_000),
     ] {
         standby.change(change);
         let sent = standby.round();
@@ -251,10 +231,7 @@ fn copy_that_was_installed_in_vain_counts_until_the_next_is_complete() {
     standby.change("echo new >file");
 
     let sent = standby.send();
-    standby
-        .open()
-        .receive(&sent[..sent.len() - 1], io::sink())
-        .unwrap_err();
+    standby.open().receive(&sent[..sent.len() - 1], io::sink()).unwrap_err();
     assert_eq!(standby.take_over(), installed);
     standby.round();
 

@@ -157,10 +157,7 @@ impl Tracker {
     pub(super) fn pass(&mut self, write: BlockWriter<'_>) -> io::Result<bool> {
         self.pass += 1;
         let writes = self.writes;
-        let roots = self
-            .parts
-            .iter()
-            .map(|part| (part.path(), part.name.clone(), fs::metadata(part.path())));
+        let roots = self.parts.iter().map(|part| (part.path(), part.name.clone(), fs::metadata(part.path())));
         let (mut open, mut entries): (Vec<_>, Vec<Entry>) = (roots.collect(), Vec::new());
         while let Some((path, name, metadata)) = open.pop() {
             let visited = metadata.and_then(|metadata| {
@@ -177,15 +174,9 @@ impl Tracker {
             });
             // The next pass sees what has become of a file that the application is replacing.
             if let Err(error) = visited
-                && !matches!(
-                    Errno::from_io_error(&error),
-                    Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP)
-                )
+                && !matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
             {
-                return Err(io::Error::other(format!(
-                    "`{}` could not be copied: {error}",
-                    name.display()
-                )));
+                return Err(io::Error::other(format!("`{}` could not be copied: {error}", name.display())));
             }
         }
         let before = std::mem::replace(&mut self.index.entries, entries);
@@ -199,29 +190,20 @@ impl Tracker {
     fn track(&mut self, inode: Inode, name: &Path, size: u64) {
         let files = &mut self.index.files;
         let replaced = self.large.remove(name.as_os_str()).filter(|replaced| {
-            files.get(replaced).is_some_and(|file| {
-                file.pass != self.pass && size >= file.blocks.len() as u64 * BLOCK_BYTES / 2
-            })
+            files
+                .get(replaced)
+                .is_some_and(|file| file.pass != self.pass && size >= file.blocks.len() as u64 * BLOCK_BYTES / 2)
         });
         let replaced = replaced.and_then(|replaced| files.remove(&replaced));
         let mut file = replaced.unwrap_or_else(|| {
             self.index.next += 1;
-            TrackedFile {
-                number: self.index.next - 1,
-                ..TrackedFile::default()
-            }
+            TrackedFile { number: self.index.next - 1, ..TrackedFile::default() }
         });
         file.stamp = None;
         files.insert(inode, file);
     }
 
-    fn visit(
-        &mut self,
-        path: &Path,
-        name: PathBuf,
-        metadata: &Metadata,
-        write: BlockWriter<'_>,
-    ) -> io::Result<Entry> {
+    fn visit(&mut self, path: &Path, name: PathBuf, metadata: &Metadata, write: BlockWriter<'_>) -> io::Result<Entry> {
         let inode = (metadata.dev(), metadata.ino());
         let stamp = Some((metadata.ctime(), metadata.ctime_nsec(), metadata.len()));
         let known = self.index.files.get(&inode).map(|file| file.stamp);
@@ -238,15 +220,10 @@ impl Tracker {
             self.reads += 1;
             file.attributes = attributes(path, &mut self.buffer)?;
             if metadata.is_file() {
-                file.read(
-                    &open_same(path, metadata)?,
-                    metadata.len(),
-                    &mut self.buffer,
-                    &mut |block, bytes| {
-                        self.writes += 1;
-                        write(block, bytes)
-                    },
-                )?;
+                file.read(&open_same(path, metadata)?, metadata.len(), &mut self.buffer, &mut |block, bytes| {
+                    self.writes += 1;
+                    write(block, bytes)
+                })?;
             }
             file.stamp = stamp.filter(|_| metadata.ctime() < self.flushed);
         }
@@ -266,13 +243,7 @@ impl Tracker {
 
 impl TrackedFile {
     /// Compares the blocks in which the file or its copy has data.
-    fn read(
-        &mut self,
-        file: &File,
-        size: u64,
-        buffer: &mut [u8],
-        write: BlockWriter<'_>,
-    ) -> io::Result<()> {
+    fn read(&mut self, file: &File, size: u64, buffer: &mut [u8], write: BlockWriter<'_>) -> io::Result<()> {
         let mut offset = 0;
         while offset < size {
             // On ext4, this also waits for a write that set the time long ago, and is still in progress.
@@ -280,11 +251,7 @@ impl TrackedFile {
                 Err(Errno::NXIO) => u64::MAX,
                 data => data? / BLOCK_BYTES * BLOCK_BYTES,
             };
-            offset = self
-                .blocks
-                .range(offset..)
-                .next()
-                .map_or(data, |(copied, _)| data.min(*copied));
+            offset = self.blocks.range(offset..).next().map_or(data, |(copied, _)| data.min(*copied));
             if offset >= size {
                 break;
             }
@@ -296,14 +263,7 @@ impl TrackedFile {
             }
             let hash = xxh3_128(bytes);
             if self.blocks.insert(offset, hash) != Some(hash) {
-                write(
-                    Block {
-                        file: self.number,
-                        offset,
-                    },
-                    bytes,
-                )
-                .map_err(io::Error::other)?;
+                write(Block { file: self.number, offset }, bytes).map_err(io::Error::other)?;
             }
             offset += BLOCK_BYTES;
         }
@@ -321,11 +281,7 @@ fn open_same(path: &Path, metadata: &Metadata) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = File::from(open(path, flags, Mode::empty())?);
     let opened = file.metadata()?;
-    if opened.is_file() && opened.ino() == metadata.ino() {
-        Ok(file)
-    } else {
-        Err(Errno::NOENT.into())
-    }
+    if opened.is_file() && opened.ino() == metadata.ino() { Ok(file) } else { Err(Errno::NOENT.into()) }
 }
 
 /// The attributes that an application can set. The kernel limits them to the size of the buffer.
@@ -335,8 +291,7 @@ fn attributes(path: &Path, buffer: &mut [u8]) -> io::Result<Attributes> {
         length => buffer[..length?].to_vec(),
     };
     let names = names.split(|byte| *byte == 0);
-    let names =
-        names.filter(|name| name.starts_with(b"user.") || name.starts_with(b"system.posix_acl"));
+    let names = names.filter(|name| name.starts_with(b"user.") || name.starts_with(b"system.posix_acl"));
     names
         .map(|name| {
             let length = lgetxattr(path, name, &mut *buffer)?;

@@ -17,31 +17,25 @@ const ACTION: &str = "check the backup of the cluster";
 /// Reads what a restore would read, and says what it would bring back. Writes the backup to `copy`, if that is given.
 pub(crate) async fn run(source: &Path, copy: Option<&Path>, output: Output) -> CommandResult {
     let mut checked = BackupSource::of(source)?.open(None).await?;
-    let opened = OpenedBackup {
-        backup: &mut checked.backup,
-        authority: &checked.authority,
-        bucket: checked.bucket.as_ref(),
-    };
+    let opened =
+        OpenedBackup { backup: &mut checked.backup, authority: &checked.authority, bucket: checked.bucket.as_ref() };
     let applications = opened.rehearse().await;
-    let applications = applications
-        .map_err(|error| CommandError::new(code::FILE, ACTION, host::error_chain(&error)))?;
+    let applications =
+        applications.map_err(|error| CommandError::new(code::FILE, ACTION, host::error_chain(&error)))?;
     if let Some(path) = copy {
-        save(&checked, path)
-            .map_err(|error| CommandError::file(format!("write {}", path.display()), &error))?;
+        save(&checked, path).map_err(|error| CommandError::file(format!("write {}", path.display()), &error))?;
     }
     let (backup, mut problems) = (&checked.backup, checked.skipped.clone());
     problems.extend(applications.iter().flat_map(ApplicationOutcome::faults));
-    problems.extend((backup.missing_packages() > 0).then(|| {
-        format!(
-            "{} packages are missing or damaged",
-            backup.missing_packages()
-        )
-    }));
+    problems.extend(
+        (backup.missing_packages() > 0)
+            .then(|| format!("{} packages are missing or damaged", backup.missing_packages())),
+    );
     let (cluster, at) = (backup.cluster(), backup.created_at());
-    let result =
-        json!({ "cluster": cluster, "at": at, "applications": applications, "problems": problems });
+    let result = json!({ "cluster": cluster, "at": at, "applications": applications, "problems": problems });
     output.result(&result, |_| {
-        let problems: Vec<String> = problems.iter().map(|problem| format!("problem: {}", host::printable(problem))).collect();
+        let problems: Vec<String> =
+            problems.iter().map(|problem| format!("problem: {}", host::printable(problem))).collect();
         format!(
             "Cluster {cluster} would come back with the code, settings, secrets and users of {} ({}).\n\n{}\n{}",
             local(at),
@@ -50,42 +44,18 @@ pub(crate) async fn run(source: &Path, copy: Option<&Path>, output: Output) -> C
             join_or(&problems, "\n", "Everything was read, and can be restored.")
         )
     })?;
-    problems
-        .is_empty()
-        .then_some(())
-        .ok_or_else(CommandError::problems_found)
+    problems.is_empty().then_some(()).ok_or_else(CommandError::problems_found)
 }
 
 fn rows(application: &ApplicationOutcome) -> Vec<Vec<String>> {
     let row = |part: &str, source: &str, time: String| {
-        vec![
-            application.name.clone(),
-            part.to_owned(),
-            source.to_owned(),
-            time,
-        ]
+        vec![application.name.clone(), part.to_owned(), source.to_owned(), time]
     };
-    let code = row(
-        "code",
-        if application.has_code {
-            "the cluster's backup"
-        } else {
-            "nowhere"
-        },
-        String::new(),
-    );
+    let code = row("code", if application.has_code { "the cluster's backup" } else { "nowhere" }, String::new());
     let services = application.services.iter().map(|service| {
-        let nothing = if service.can_have_backups {
-            "nowhere"
-        } else {
-            "not backed up by the cluster"
-        };
+        let nothing = if service.can_have_backups { "nowhere" } else { "not backed up by the cluster" };
         let time = service.at.map(|at| format!("{} ({})", local(at), ago(at)));
-        row(
-            service.name.as_str(),
-            service.source.as_deref().unwrap_or(nothing),
-            time.unwrap_or_default(),
-        )
+        row(service.name.as_str(), service.source.as_deref().unwrap_or(nothing), time.unwrap_or_default())
     });
     [code].into_iter().chain(services).collect()
 }

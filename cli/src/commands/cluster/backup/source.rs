@@ -91,27 +91,15 @@ impl BackupSource {
     pub(crate) async fn open(&self, at: Option<Timestamp>) -> CommandResult<CheckedBackup> {
         let lines = match &self.place {
             Place::File(path) => {
-                let file =
-                    File::open(path).map_err(|error| CommandError::file(&self.action, &error))?;
-                let backup = ClusterBackup::read(BufReader::new(&file), None)
-                    .map_err(|error| self.failed(&error))?;
+                let file = File::open(path).map_err(|error| CommandError::file(&self.action, &error))?;
+                let backup = ClusterBackup::read(BufReader::new(&file), None).map_err(|error| self.failed(&error))?;
                 return self.unlock(file, backup, None).await;
             }
             Place::Bucket(lines) => lines,
         };
-        let folder = ClusterFolder::open(&lines.bucket, &lines.cluster)
-            .map_err(|error| self.failed(&error))?;
-        let (mut archives, mut skipped) = (
-            folder
-                .archives()
-                .await
-                .map_err(|error| self.failed(&error))?,
-            Vec::new(),
-        );
-        if let Some(wanted) = at
-            .map(|at| folder.archive_of(at))
-            .filter(|wanted| archives.contains(wanted))
-        {
+        let folder = ClusterFolder::open(&lines.bucket, &lines.cluster).map_err(|error| self.failed(&error))?;
+        let (mut archives, mut skipped) = (folder.archives().await.map_err(|error| self.failed(&error))?, Vec::new());
+        if let Some(wanted) = at.map(|at| folder.archive_of(at)).filter(|wanted| archives.contains(wanted)) {
             archives = vec![wanted];
         }
         for archive in archives {
@@ -123,30 +111,14 @@ impl BackupSource {
             let file = download.await.map_err(|error| self.failed(&error))?;
             match ClusterBackup::read(BufReader::new(&file), None) {
                 Ok(backup) => {
-                    return Ok(CheckedBackup {
-                        skipped,
-                        ..self.unlock(file, backup, Some(lines)).await?
-                    });
+                    return Ok(CheckedBackup { skipped, ..self.unlock(file, backup, Some(lines)).await? });
                 }
                 Err(error @ BackupError::Format(_)) => return Err(self.failed(&error)),
-                Err(error) => skipped.push(format!(
-                    "`{archive}` cannot be used: {}",
-                    host::error_chain(&error)
-                )),
+                Err(error) => skipped.push(format!("`{archive}` cannot be used: {}", host::error_chain(&error))),
             }
         }
-        skipped.insert(
-            0,
-            format!(
-                "{} has no usable backup of cluster {}",
-                lines.bucket.url, lines.cluster
-            ),
-        );
-        Err(CommandError::new(
-            code::NOT_FOUND,
-            &self.action,
-            skipped.join("\n"),
-        ))
+        skipped.insert(0, format!("{} has no usable backup of cluster {}", lines.bucket.url, lines.cluster));
+        Err(CommandError::new(code::NOT_FOUND, &self.action, skipped.join("\n")))
     }
 
     /// Opens the backup's secrets, and adds the packages that are next to it in a bucket.
@@ -160,27 +132,11 @@ impl BackupSource {
             None if backup.is_locked() => Some(Secrets::new(&self.action).ask("Passphrase")?),
             given => given,
         };
-        let authority = backup
-            .authority(passphrase.as_ref())
-            .map_err(|error| self.failed(&error))?;
+        let authority = backup.authority(passphrase.as_ref()).map_err(|error| self.failed(&error))?;
         let bucket = lines.map(|lines| lines.bucket.clone());
-        let mut opened = OpenedBackup {
-            backup: &mut backup,
-            authority: &authority,
-            bucket: bucket.as_ref(),
-        };
-        let file = opened
-            .complete(file, temporary_file)
-            .await
-            .map_err(|error| self.failed(&error))?;
-        Ok(CheckedBackup {
-            file,
-            backup,
-            authority,
-            passphrase,
-            bucket,
-            skipped: Vec::new(),
-        })
+        let mut opened = OpenedBackup { backup: &mut backup, authority: &authority, bucket: bucket.as_ref() };
+        let file = opened.complete(file, temporary_file).await.map_err(|error| self.failed(&error))?;
+        Ok(CheckedBackup { file, backup, authority, passphrase, bucket, skipped: Vec::new() })
     }
 
     fn failed(&self, error: &dyn std::error::Error) -> CommandError {

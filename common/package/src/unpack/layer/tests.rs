@@ -30,41 +30,21 @@ fn layer(lines: &[&str]) -> Vec<u8> {
 }
 
 fn apply(root: &Path, layers: &[&[&str]]) -> Result<(), UnpackError> {
-    let mut tree = ImageTree::open(root, None, Limits::default())
-        .map_err(|error| UnpackError::write(root.to_owned(), error))?;
-    layers
-        .iter()
-        .try_for_each(|lines| tree.apply(&*layer(lines)))
+    let mut tree =
+        ImageTree::open(root, None, Limits::default()).map_err(|error| UnpackError::write(root.to_owned(), error))?;
+    layers.iter().try_for_each(|lines| tree.apply(&*layer(lines)))
 }
 
 #[test]
 fn later_layers_replace_and_remove_what_earlier_ones_created() {
     let root = tempfile::tempdir().unwrap();
-    let first = [
-        "usr/lib/",
-        "lib -> /usr/lib",
-        "gone/a",
-        "opaque/old",
-        "opaque/sub/old",
-        "swap/a",
-        "null device",
-    ];
-    let second = [
-        "lib/x",
-        "same = usr/lib/x",
-        ".wh.gone",
-        "opaque/sub/new",
-        "opaque/.wh..wh..opq",
-        "swap",
-    ];
+    let first = ["usr/lib/", "lib -> /usr/lib", "gone/a", "opaque/old", "opaque/sub/old", "swap/a", "null device"];
+    let second = ["lib/x", "same = usr/lib/x", ".wh.gone", "opaque/sub/new", "opaque/.wh..wh..opq", "swap"];
 
     apply(root.path(), &[&first, &second]).unwrap();
 
     let found = |path: &str| root.path().join(path).symlink_metadata().ok();
-    assert_eq!(
-        found("usr/lib/x").unwrap().ino(),
-        found("same").unwrap().ino()
-    );
+    assert_eq!(found("usr/lib/x").unwrap().ino(), found("same").unwrap().ino());
     assert_eq!(found("same").unwrap().mode() & 0o7777, 0o755);
     assert!(found("swap").unwrap().is_file() && found("opaque/sub/new").is_some());
     for path in ["gone", ".wh.gone", "opaque/old", "opaque/sub/old", "null"] {
@@ -94,11 +74,7 @@ fn a_hostile_layer_changes_nothing_outside_of_its_directory() {
         let outcome = apply(root.path(), &[attack]);
 
         let secret = outside.path().join("secret");
-        assert_eq!(
-            fs::read_to_string(&secret).unwrap(),
-            "kept",
-            "{attack:?}: {outcome:?}"
-        );
+        assert_eq!(fs::read_to_string(&secret).unwrap(), "kept", "{attack:?}: {outcome:?}");
         assert_eq!(secret.metadata().unwrap().nlink(), 1, "{attack:?}");
     }
 }
@@ -106,15 +82,7 @@ fn a_hostile_layer_changes_nothing_outside_of_its_directory() {
 #[test]
 fn the_limits_apply_to_all_layers_together() {
     let root = tempfile::tempdir().unwrap();
-    let mut tree = ImageTree::open(
-        root.path(),
-        None,
-        Limits {
-            entries: 3,
-            ..Limits::default()
-        },
-    )
-    .unwrap();
+    let mut tree = ImageTree::open(root.path(), None, Limits { entries: 3, ..Limits::default() }).unwrap();
 
     tree.apply(&*layer(&["a", "b"])).unwrap();
     let error = tree.apply(&*layer(&["c", "d"])).unwrap_err();

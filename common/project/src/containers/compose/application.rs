@@ -53,14 +53,8 @@ pub(crate) fn draft(name: &str, source: &Source<'_>) -> Result<Draft, Unknown> {
         return Err(Unknown(format!("{file}:1: there is no service to run")));
     }
     // Commands run in the first type by default.
-    draft
-        .processes
-        .sort_by_key(|process| (process.is_worker, process.keys.contains_key("public")));
-    for other in source
-        .paths
-        .iter()
-        .filter(|path| path.contains("compose.override.") && !path.contains('/'))
-    {
+    draft.processes.sort_by_key(|process| (process.is_worker, process.keys.contains_key("public")));
+    for other in source.paths.iter().filter(|path| path.contains("compose.override.") && !path.contains('/')) {
         if translation.scope.value(FILE_LIST).is_none() {
             draft.notice(format!(
                 "{other} is not read, because it is usually for development: COMPOSE_FILE={file}:{other} in {ENV_FILE} adds it"
@@ -76,16 +70,13 @@ impl<'a> Translation<'a> {
         let mut scope = Scope::read(&draft.name, source)?;
         let mut document = Document::read(file, source, &mut scope)?;
         if document.services.len() > SERVICES_MAX {
-            return Err(Unknown(format!(
-                "{file}:1: there are more than {SERVICES_MAX} services"
-            )));
+            return Err(Unknown(format!("{file}:1: there are more than {SERVICES_MAX} services")));
         }
         for service in &mut document.services {
             service.environment = environment::declared(service, &scope);
         }
         let mut types = source.running_types();
-        let is_shared =
-            !source.supports(Capability::Compose) || types.any(|one| one.shares_variables);
+        let is_shared = !source.supports(Capability::Compose) || types.any(|one| one.shares_variables);
         let mut template = Template::default();
         if !is_shared {
             template = templates::read(file, source, &mut document.services, &mut scope)?;
@@ -95,11 +86,7 @@ impl<'a> Translation<'a> {
                     .flat_map(|kind| service.items(kind).map(move |(_, node)| (kind, node)))
             });
             let files = resources.filter_map(|(kind, node)| {
-                inline_template(
-                    document
-                        .resource(kind, node.get("source").unwrap_or(node).text()?)?
-                        .1,
-                )
+                inline_template(document.resource(kind, node.get("source").unwrap_or(node).text()?)?.1)
             });
             let files: Vec<String> = files.collect();
             secrets::generate(&document.services, &files, &mut scope);
@@ -136,25 +123,17 @@ impl<'a> Translation<'a> {
     /// The services of profiles that are not enabled. Unless profiles are named, those that run stay.
     fn disabled_services(&self, draft: &mut Draft) -> Vec<String> {
         let options = &self.source.compose;
-        let listed = self
-            .scope
-            .value("COMPOSE_PROFILES")
-            .filter(|_| options.profiles.is_empty());
+        let listed = self.scope.value("COMPOSE_PROFILES").filter(|_| options.profiles.is_empty());
         let listed = listed.iter().flat_map(|all| all.split(',')).map(str::trim);
         let enabled = Vec::from_iter(options.profiles.iter().map(String::as_str).chain(listed));
         let mut disabled = Vec::new();
         for service in &self.document.services {
-            let profiles: Vec<&str> = service
-                .items("profiles")
-                .filter_map(|(_, node)| Node::text(node))
-                .collect();
+            let profiles: Vec<&str> = service.items("profiles").filter_map(|(_, node)| Node::text(node)).collect();
             let is_running = options.existing.is_some_and(|one| {
                 one.types.contains_key(&service.label()) || one.databases.contains(&service.label())
             });
             let is_enabled = profiles.contains(&"")
-                || enabled
-                    .iter()
-                    .any(|one| *one == "*" || profiles.contains(one))
+                || enabled.iter().any(|one| *one == "*" || profiles.contains(one))
                 || enabled.is_empty() && is_running;
             if let Some(profile) = profiles.first().filter(|_| !is_enabled) {
                 draft.notice(format!(
@@ -184,10 +163,7 @@ impl<'a> Translation<'a> {
             process.program = Program::Image(keys);
             draft.processes.push(process);
         }
-        self.unset
-            .take()
-            .into_iter()
-            .for_each(|text| draft.warn(text));
+        self.unset.take().into_iter().for_each(|text| draft.warn(text));
         if self.follows_settings() {
             self.scope.record_visible(&mut draft.settings);
         }
@@ -197,17 +173,10 @@ impl<'a> Translation<'a> {
         }
         draft.settings.plain.insert(FILE_LIST.to_owned());
         secrets::add_to_manifest(&used, &self.scope, draft);
-        let networks = |service: &Service| {
-            service
-                .pairs(&["networks"])
-                .into_iter()
-                .map(|(name, _)| name)
-                .collect::<BTreeSet<_>>()
-        };
+        let networks =
+            |service: &Service| service.pairs(&["networks"]).into_iter().map(|(name, _)| name).collect::<BTreeSet<_>>();
         if self.running().any(|one| {
-            self.running().any(|other| {
-                networks(one) != networks(other) && networks(one).is_disjoint(&networks(other))
-            })
+            self.running().any(|other| networks(one) != networks(other) && networks(one).is_disjoint(&networks(other)))
         }) {
             draft.notice("all services reach each other, even those on different `networks`");
         }
@@ -217,23 +186,17 @@ impl<'a> Translation<'a> {
     /// A text with the values of its variables, for a key that the cluster does not fill.
     pub(super) fn literal(&self, template: &str, cause: &str) -> Result<String, Unknown> {
         let filled = self.scope.fill_visible(template);
-        if let Some(name) = names(template)
-            .iter()
-            .find(|name| self.scope.is_hidden(name))
-        {
+        if let Some(name) = names(template).iter().find(|name| self.scope.is_hidden(name)) {
             return Err(Unknown(format!(
                 "{cause} would show the secret `{name}` to everyone who sees the application, or needs a value that only the cluster has: pass it under `environment`"
             )));
         }
         for name in &filled.missing {
-            let text =
-                format!("{cause} uses `{name}`, which {ENV_FILE} does not set, so it is empty");
+            let text = format!("{cause} uses `{name}`, which {ENV_FILE} does not set, so it is empty");
             self.unset.borrow_mut().push(text);
         }
         match filled.required.first() {
-            Some(name) => Err(Unknown(format!(
-                "{cause} requires `{name}`: set it in {ENV_FILE}"
-            ))),
+            Some(name) => Err(Unknown(format!("{cause} requires `{name}`: set it in {ENV_FILE}"))),
             None => Ok(filled.text),
         }
     }

@@ -24,12 +24,7 @@ const START_SECONDS: std::ops::RangeInclusive<u64> = 180..=3600;
 
 impl Translation<'_> {
     /// Adds the parameters `launch_command`, `entrypoint` and `healthcheck`.
-    pub(super) fn add_commands(
-        &self,
-        service: &Service,
-        keys: &mut Keys,
-        draft: &mut Draft,
-    ) -> Result<(), Unknown> {
+    pub(super) fn add_commands(&self, service: &Service, keys: &mut Keys, draft: &mut Draft) -> Result<(), Unknown> {
         for (key, parameter) in [("command", "launch_command"), ("entrypoint", "entrypoint")] {
             let Some((layer, node)) = service.find(&[key]) else {
                 continue;
@@ -55,11 +50,7 @@ impl Translation<'_> {
             Ok([vec!["/bin/sh".to_owned(), "-c".to_owned()], line].concat())
         };
         let test = service.find(&["healthcheck", "test"]).map(|(_, node)| node);
-        let mut items = test
-            .map(Node::items)
-            .unwrap_or_default()
-            .iter()
-            .map(|item| &**item);
+        let mut items = test.map(Node::items).unwrap_or_default().iter().map(|item| &**item);
         let words = match items.next().and_then(Node::text) {
             _ if text("disable").as_deref() == Some("true") => Vec::new(),
             Some("CMD") => self.words(items, &cause)?,
@@ -77,51 +68,30 @@ impl Translation<'_> {
         }
         check.extend(retries.map(|count| ("retries".to_owned(), count.into())));
         keys.insert("healthcheck", Value::Object(check));
-        let checks = span("interval")
-            .unwrap_or(30)
-            .saturating_mul(retries.unwrap_or(3));
+        let checks = span("interval").unwrap_or(30).saturating_mul(retries.unwrap_or(3));
         let limit = checks.saturating_add(span("start_period").unwrap_or_default());
         if limit > *START_SECONDS.start() {
-            keys.insert(
-                "start_timeout",
-                format!("{}s", limit.min(*START_SECONDS.end())).into(),
-            );
+            keys.insert("start_timeout", format!("{}s", limit.min(*START_SECONDS.end())).into());
         }
         Ok(())
     }
 
     /// The words of a command that is written as a list.
-    fn words<'a>(
-        &self,
-        nodes: impl Iterator<Item = &'a Node>,
-        cause: &str,
-    ) -> Result<Vec<String>, Unknown> {
+    fn words<'a>(&self, nodes: impl Iterator<Item = &'a Node>, cause: &str) -> Result<Vec<String>, Unknown> {
         let word = |node: &Node| {
             let template = node.text().unwrap_or_default();
-            if self.is_shared {
-                self.literal(template, cause)
-            } else {
-                Ok(self.scope.defer(template))
-            }
+            if self.is_shared { self.literal(template, cause) } else { Ok(self.scope.defer(template)) }
         };
         nodes.map(word).collect()
     }
 
     /// The words of a command that is written as one text. Compose fills it first, so the value of a reference outside
     /// of quotation marks is split too. An older cluster cannot do that, and gets such a value from here.
-    fn split(
-        &self,
-        template: &str,
-        cause: &str,
-        draft: &mut Draft,
-    ) -> Result<Vec<String>, Unknown> {
+    fn split(&self, template: &str, cause: &str, draft: &mut Draft) -> Result<Vec<String>, Unknown> {
         // Without any words, the image's own command runs.
         let filled = self.scope.fill(template);
         let is_empty = filled.text.trim().is_empty() && filled.required.is_empty();
-        if self.follows_settings()
-            && is_empty
-            && !names(template).iter().any(|name| self.scope.is_set(name))
-        {
+        if self.follows_settings() && is_empty && !names(template).iter().any(|name| self.scope.is_set(name)) {
             return Ok(Vec::new());
         }
         let (mut text, mut references) = (String::new(), Vec::new());
@@ -139,38 +109,23 @@ impl Translation<'_> {
                 }
             }
         }
-        let (words, rest) = split_words(&text)
-            .ok_or_else(|| Unknown(format!("{cause} has a quotation mark that is never closed")))?;
+        let (words, rest) =
+            split_words(&text).ok_or_else(|| Unknown(format!("{cause} has a quotation mark that is never closed")))?;
         if let Some(operator) = rest {
-            draft.warn(format!(
-                "{cause} ends at `{operator}`, as in Docker: write `sh -c '…'` for a shell"
-            ));
+            draft.warn(format!("{cause} ends at `{operator}`, as in Docker: write `sh -c '…'` for a shell"));
         }
         let restore = |word: String| {
-            let pieces = word
-                .split(OPENING)
-                .map(|piece| match piece.split_once(CLOSING) {
-                    Some((marked, rest)) => {
-                        let number = marked.trim_start_matches(UNQUOTED);
-                        let reference = number
-                            .parse()
-                            .ok()
-                            .and_then(|number: usize| references.get(number));
-                        let reference = reference.cloned().unwrap_or_default();
-                        let is_split = number != marked && self.follows_settings();
-                        (if is_split {
-                            self.as_words(&reference)
-                        } else {
-                            reference
-                        }) + &escape(rest)
-                    }
-                    None => escape(piece),
-                });
-            if self.is_shared {
-                word.clone()
-            } else {
-                pieces.collect()
-            }
+            let pieces = word.split(OPENING).map(|piece| match piece.split_once(CLOSING) {
+                Some((marked, rest)) => {
+                    let number = marked.trim_start_matches(UNQUOTED);
+                    let reference = number.parse().ok().and_then(|number: usize| references.get(number));
+                    let reference = reference.cloned().unwrap_or_default();
+                    let is_split = number != marked && self.follows_settings();
+                    (if is_split { self.as_words(&reference) } else { reference }) + &escape(rest)
+                }
+                None => escape(piece),
+            });
+            if self.is_shared { word.clone() } else { pieces.collect() }
         };
         Ok(words.into_iter().map(restore).collect())
     }
@@ -181,10 +136,7 @@ impl Translation<'_> {
             Part::Text(text) => escape(text),
             Part::Reference { name, modifier } => {
                 let is_secret = is_secret_name(name) || self.scope.generated.contains_key(name);
-                format!(
-                    "${{{name}{}{modifier}}}",
-                    if is_secret { "" } else { WORDS }
-                )
+                format!("${{{name}{}{modifier}}}", if is_secret { "" } else { WORDS })
             }
         });
         marked.collect()
@@ -192,13 +144,9 @@ impl Translation<'_> {
 
     fn stays_reference(&self, reference: &str) -> bool {
         let (scope, filled) = (&self.scope, self.scope.fill(reference));
-        let is_unknown = |name: &String| {
-            scope.is_hidden(name) || scope.is_set(name) && scope.value(name).is_none()
-        };
+        let is_unknown = |name: &String| scope.is_hidden(name) || scope.is_set(name) && scope.value(name).is_none();
         let is_word = !filled.text.is_empty()
-            && !filled
-                .text
-                .contains(|one: char| one.is_whitespace() || "'\"\\;&|<>".contains(one));
+            && !filled.text.contains(|one: char| one.is_whitespace() || "'\"\\;&|<>".contains(one));
         let is_setting = !names(&scope.defer(reference)).is_empty();
         !self.is_shared
             && (is_word
@@ -229,9 +177,8 @@ fn split_words(text: &str) -> Option<(Vec<String>, Option<char>)> {
             }
             (';' | '&' | '|' | '<' | '>', None) => {
                 // The number in `2>` belongs to the operator.
-                let is_descriptor = |word: &String| {
-                    one == '>' && word.starts_with(|first: char| first.is_ascii_digit())
-                };
+                let is_descriptor =
+                    |word: &String| one == '>' && word.starts_with(|first: char| first.is_ascii_digit());
                 words.extend(word.filter(|word| !is_descriptor(word)));
                 return Some((words, Some(one)));
             }
@@ -239,10 +186,7 @@ fn split_words(text: &str) -> Option<(Vec<String>, Option<char>)> {
             (' ' | '\t' | '\r' | '\n', None) => words.extend(word.take()),
             (_, None) => {
                 word.get_or_insert_default().push(one);
-                closing = [('`', '`'), ('(', ')')]
-                    .iter()
-                    .find(|(start, _)| *start == one)
-                    .map(|(_, end)| *end);
+                closing = [('`', '`'), ('(', ')')].iter().find(|(start, _)| *start == one).map(|(_, end)| *end);
             }
         }
     }
@@ -262,18 +206,11 @@ fn launch_command(words: &[String]) -> String {
 /// Converts a duration such as `1m30s` to whole seconds, from one to an hour.
 pub(crate) fn seconds(text: &str) -> Option<u64> {
     let mut seconds = 0_u64;
-    for part in text
-        .replace("ms", "x")
-        .split_inclusive(|unit: char| unit.is_ascii_alphabetic())
-    {
+    for part in text.replace("ms", "x").split_inclusive(|unit: char| unit.is_ascii_alphabetic()) {
         let (number, unit) = part.split_at_checked(part.len().checked_sub(1)?)?;
         let number: u64 = number.split('.').next()?.parse().ok()?;
-        let factor = [("h", 3600), ("m", 60), ("s", 1)]
-            .into_iter()
-            .find(|(name, _)| *name == unit);
-        seconds = seconds.saturating_add(
-            factor.map_or(number / 1000, |(_, factor)| number.saturating_mul(factor)),
-        );
+        let factor = [("h", 3600), ("m", 60), ("s", 1)].into_iter().find(|(name, _)| *name == unit);
+        seconds = seconds.saturating_add(factor.map_or(number / 1000, |(_, factor)| number.saturating_mul(factor)));
     }
     Some(seconds.clamp(1, 3600))
 }

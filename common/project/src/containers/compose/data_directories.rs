@@ -19,8 +19,7 @@ pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
     };
     let is_own = |entry: &&Entry| {
         let image = super::image_of(entry);
-        let is_built =
-            entry.value.get("build").is_some() && other_directory(&entry.value).is_none();
+        let is_built = entry.value.get("build").is_some() && other_directory(&entry.value).is_none();
         is_built || product_of(image).eq_ignore_ascii_case(&draft.name)
     };
     let own = services_of(&root).iter().filter(is_own);
@@ -30,9 +29,7 @@ pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
     let reason = format!("{file}:{}", service.position.line);
     for path in add_mounts(source, &service.value, &reason, draft) {
         for (name, value) in variables(service.value.get("environment")) {
-            if let Some(value) =
-                value.filter(|value| !value.contains('$') && is_below(value, &path))
-            {
+            if let Some(value) = value.filter(|value| !value.contains('$') && is_below(value, &path)) {
                 draft.env.entry(name).or_insert(value);
             }
         }
@@ -40,12 +37,7 @@ pub(crate) fn add_volumes(source: &Source<'_>, draft: &mut Draft) {
 }
 
 /// Adds the data directories of a service, and returns them.
-pub(super) fn add_mounts(
-    source: &Source<'_>,
-    service: &Node,
-    reason: &str,
-    draft: &mut Draft,
-) -> Vec<String> {
+pub(super) fn add_mounts(source: &Source<'_>, service: &Node, reason: &str, draft: &mut Draft) -> Vec<String> {
     let mounts = service.get("volumes").into_iter().flat_map(Node::items);
     let paths = Vec::from_iter(mounts.filter_map(|mount| data_directory(source, reason, mount)));
     for path in &paths {
@@ -64,29 +56,21 @@ pub(crate) fn is_below(value: &str, directory: &str) -> bool {
 fn data_directory(source: &Source<'_>, place: &str, mount: &Node) -> Option<String> {
     let (from, to) = match mount.text() {
         // The default of a variable has a colon too.
-        Some(text) => text
-            .rsplit_once(":/")
-            .map(|(from, to)| (from, format!("/{to}")))?,
-        None => (
-            mount.get("source")?.text()?,
-            mount.get("target")?.text()?.to_owned(),
-        ),
+        Some(text) => text.rsplit_once(":/").map(|(from, to)| (from, format!("/{to}")))?,
+        None => (mount.get("source")?.text()?, mount.get("target")?.text()?.to_owned()),
     };
     let (to, options) = to.split_once(':').unwrap_or((&to, ""));
     // The paths of a file in a folder are relative to that folder.
     let local = place.contains('/').then(|| beside(place, from)).flatten();
     let local = local.as_deref().unwrap_or(from).trim_start_matches("./");
     let prefix = format!("{}/", local.trim_end_matches('/'));
-    let has_files = |path: &String| {
-        path.strip_prefix(&prefix)
-            .is_some_and(|name| !pattern!(r"(^|/)\.\w+$").is_match(name))
-    };
+    let has_files =
+        |path: &String| path.strip_prefix(&prefix).is_some_and(|name| !pattern!(r"(^|/)\.\w+$").is_match(name));
     let is_data = !options.split(',').any(|option| option == "ro")
         && !pattern!(r"^\.{0,2}/?$|^\$\{?PWD\}?/?$|^/(etc|dev|proc|sys|run|var/run)/")
             .is_match(from)
         && !pattern!(r"\w\.\w+$|/\.env$|node_modules|venv|static|/(bundle|gems|vendor|deps|_?build|dist|target|\.\w+)/?$|/logs?/?$|[$]").is_match(to)
         && !is_disposable(to)
         && !source.paths.iter().any(has_files);
-    absolute_path(to)
-        .filter(|path| is_data && Some(path) != docker::working_directory(source).as_ref())
+    absolute_path(to).filter(|path| is_data && Some(path) != docker::working_directory(source).as_ref())
 }

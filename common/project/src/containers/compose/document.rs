@@ -29,23 +29,13 @@ pub(super) struct Document {
 
 impl Document {
     /// Reads a project. The `.env` files of included projects add to `scope`.
-    pub(super) fn read(
-        file: &str,
-        source: &Source<'_>,
-        scope: &mut Scope,
-    ) -> Result<Self, Unknown> {
+    pub(super) fn read(file: &str, source: &Source<'_>, scope: &mut Scope) -> Result<Self, Unknown> {
         let mut document = Self::default();
-        let listed = scope
-            .value(FILE_LIST)
-            .or_else(|| source.compose.existing?.variables.get(FILE_LIST).cloned());
+        let listed = scope.value(FILE_LIST).or_else(|| source.compose.existing?.variables.get(FILE_LIST).cloned());
         let listed = listed.filter(|files| !files.is_empty());
         let paths = listed.as_deref().unwrap_or(file).split(':');
         let paths = paths.map(|path| relative(path).unwrap_or_else(|| path.to_owned()));
-        let project = Project {
-            directory: ".".to_owned(),
-            paths: paths.collect(),
-            cause: ENV_FILE.to_owned(),
-        };
+        let project = Project { directory: ".".to_owned(), paths: paths.collect(), cause: ENV_FILE.to_owned() };
         document.add(&project, source, scope)?;
         Ok(document)
     }
@@ -57,12 +47,7 @@ impl Document {
     }
 
     /// Adds the files of one project. Later ones change the services of earlier ones.
-    fn add(
-        &mut self,
-        project: &Project,
-        source: &Source<'_>,
-        scope: &mut Scope,
-    ) -> Result<(), Unknown> {
+    fn add(&mut self, project: &Project, source: &Source<'_>, scope: &mut Scope) -> Result<(), Unknown> {
         for path in &project.paths {
             self.reads = self.reads.saturating_add(1);
             if self.reads > READS_MAX {
@@ -94,11 +79,7 @@ impl Document {
                     continue;
                 }
                 let layers = self.layers(own, source, scope)?;
-                if let Some(service) = self
-                    .services
-                    .iter_mut()
-                    .find(|service| service.name == entry.key)
-                {
+                if let Some(service) = self.services.iter_mut().find(|service| service.name == entry.key) {
                     service.add_layers(layers);
                 } else {
                     let mut service = Service {
@@ -116,12 +97,7 @@ impl Document {
     }
 
     /// The definitions that a service extends, followed by its own.
-    fn layers(
-        &mut self,
-        own: Layer,
-        source: &Source<'_>,
-        scope: &Scope,
-    ) -> Result<Vec<Layer>, Unknown> {
+    fn layers(&mut self, own: Layer, source: &Source<'_>, scope: &Scope) -> Result<Vec<Layer>, Unknown> {
         let (mut layers, mut layer) = (Vec::new(), own);
         while let Some(extends) = layer.node.get("extends") {
             let cause = layer.place(extends);
@@ -135,10 +111,7 @@ impl Document {
             let root = self.parse(&base.file, &cause, source)?;
             let found = services_of(&root).iter().find(|entry| entry.key == name);
             let found = found.filter(|_| layers.len() < LAYERS_MAX).ok_or_else(|| {
-                Unknown(format!(
-                    "{cause}: {} has no service `{name}`, or services extend each other",
-                    base.file
-                ))
+                Unknown(format!("{cause}: {} has no service `{name}`, or services extend each other", base.file))
             })?;
             layers.push(std::mem::replace(&mut layer, base.with(&found.value)));
         }
@@ -152,8 +125,7 @@ impl Document {
             return Ok(Rc::clone(root));
         }
         let text = relative(path).and_then(|path| (source.read)(&path));
-        let text =
-            text.ok_or_else(|| Unknown(format!("{cause}: the project has no file {path}")))?;
+        let text = text.ok_or_else(|| Unknown(format!("{cause}: the project has no file {path}")))?;
         let root = parse_foreign(&text)
             .and_then(|(root, faults)| faults.into_iter().next().map_or(Ok(root), Err))
             .map_err(|fault| Unknown(format!("{path}:{}: {}", fault.line, fault.message)))?;
@@ -171,28 +143,17 @@ struct Project {
 
 impl Project {
     /// Reads an entry of `include`, and adds its variables to `scope`.
-    fn included(
-        node: &Node,
-        root: &Layer,
-        source: &Source<'_>,
-        scope: &mut Scope,
-    ) -> Result<Self, Unknown> {
+    fn included(node: &Node, root: &Layer, source: &Source<'_>, scope: &mut Scope) -> Result<Self, Unknown> {
         let cause = root.place(node);
         let paths_of = |key| -> Result<Vec<String>, Unknown> {
             let short = node.text().filter(|_| key == "path");
             let texts = node.one_or_more(key).filter_map(Node::text).chain(short);
-            texts
-                .map(|path| {
-                    root.path(&scope.fill(path).text)
-                        .ok_or_else(|| outside(&cause))
-                })
-                .collect()
+            texts.map(|path| root.path(&scope.fill(path).text).ok_or_else(|| outside(&cause))).collect()
         };
         let (paths, mut env_files) = (paths_of("path")?, paths_of("env_file")?);
         let directory = paths_of("project_directory")?.pop();
         let directory = directory.or_else(|| paths.first().map(|path| directory_of(path)));
-        let directory =
-            directory.ok_or_else(|| Unknown(format!("{cause}: `include` names no file")))?;
+        let directory = directory.ok_or_else(|| Unknown(format!("{cause}: `include` names no file")))?;
         if env_files.is_empty() {
             env_files.extend(relative(&format!("{directory}/{ENV_FILE}")));
         }
@@ -205,23 +166,15 @@ impl Project {
                 "{cause}: included projects have different values for {name}, but an application has one: rename it in one of them"
             ))
         })?;
-        Ok(Self {
-            directory,
-            paths,
-            cause,
-        })
+        Ok(Self { directory, paths, cause })
     }
 }
 
 fn directory_of(file: &str) -> String {
-    let directory = file
-        .rsplit_once('/')
-        .map_or(".", |(directory, _)| directory);
+    let directory = file.rsplit_once('/').map_or(".", |(directory, _)| directory);
     directory.to_owned()
 }
 
 fn outside(cause: &str) -> Unknown {
-    Unknown(format!(
-        "{cause}: the file is outside of the project: deploy the directory that contains both"
-    ))
+    Unknown(format!("{cause}: the file is outside of the project: deploy the directory that contains both"))
 }

@@ -38,27 +38,20 @@ impl ComposeSettings {
     /// Records a value for all types. `PORT` and `PM_…` need no setting: `Scope::defer` fills the references to them.
     pub(super) fn share(&mut self, name: &str, value: &str) {
         if let Ok(name) = name.parse::<VariableName>() {
-            self.values
-                .insert((None, name), Secret::new(value.to_owned()));
+            self.values.insert((None, name), Secret::new(value.to_owned()));
         }
     }
 }
 
 /// Records the values that only the type `label` may see.
-fn record_own(
-    label: &str,
-    values: BTreeMap<String, String>,
-    draft: &mut Draft,
-) -> Result<(), NameError> {
+fn record_own(label: &str, values: BTreeMap<String, String>, draft: &mut Draft) -> Result<(), NameError> {
     for (name, value) in values {
         match name.parse::<VariableName>() {
             Ok(name) => {
                 let key = (Some(InstanceTypeName::parse(label)?), name);
                 draft.settings.values.insert(key, Secret::new(value));
             }
-            Err(error) => draft.notice(format!(
-                "a variable of `{label}` is left out, because {error}"
-            )),
+            Err(error) => draft.notice(format!("a variable of `{label}` is left out, because {error}")),
         }
     }
     Ok(())
@@ -72,13 +65,9 @@ pub(super) fn declared(service: &Service, scope: &Scope) -> BTreeMap<String, Str
         let name = scope.fill(&name).text;
         match value {
             // Unlike `$NAME`, this is empty if it has no value.
-            Some(value) if is_passed_on(&value) => {
-                environment.insert(name, value.replacen('$', "${", 1) + "}")
-            }
+            Some(value) if is_passed_on(&value) => environment.insert(name, value.replacen('$', "${", 1) + "}"),
             Some(value) => environment.insert(name, value),
-            None if is_passed_on(&format!("${name}")) => {
-                environment.insert(name.clone(), format!("${name}"))
-            }
+            None if is_passed_on(&format!("${name}")) => environment.insert(name.clone(), format!("${name}")),
             None => environment.remove(&name),
         };
     }
@@ -106,10 +95,7 @@ impl Translation<'_> {
         (process, keys): (&mut Process, &mut Keys),
         draft: &mut Draft,
     ) -> Result<(), Unknown> {
-        let FileVariables {
-            mut values,
-            has_main_file,
-        } = self.file_variables(service, draft)?;
+        let FileVariables { mut values, has_main_file } = self.file_variables(service, draft)?;
         values.retain(|name, _| !service.environment.contains_key(name));
         if self.is_shared {
             self.add_shared(service, process, &mut values);
@@ -117,9 +103,7 @@ impl Translation<'_> {
         } else {
             let templates = service.environment.iter().map(|(name, template)| {
                 let is_optional = is_passed_on(template)
-                    && names(template)
-                        .iter()
-                        .all(|name| variable_name(name).is_ok() && !self.scope.is_hidden(name));
+                    && names(template).iter().all(|name| variable_name(name).is_ok() && !self.scope.is_hidden(name));
                 let deferred = match self.replaced.get(&(service.name.clone(), name.clone())) {
                     Some(replaced) => replaced.clone(),
                     None if is_optional => template.clone(),
@@ -130,11 +114,7 @@ impl Translation<'_> {
             let mut environment: BTreeMap<String, String> = templates.collect();
             // A bare PORT without a value.
             environment.retain(|name, value| {
-                !value.is_empty()
-                    || service
-                        .environment
-                        .get(name)
-                        .is_none_or(|one| !is_passed_on(one))
+                !value.is_empty() || service.environment.get(name).is_none_or(|one| !is_passed_on(one))
             });
             let fixed = values.extract_if(.., |name, _| variable_name(name).is_err());
             environment.extend(fixed.map(|(name, value)| (name, escape(&value))));
@@ -150,15 +130,10 @@ impl Translation<'_> {
                 values.retain(|name, value| self.scope.local.get(name) != Some(value));
             }
         }
-        record_own(&service.label(), values, draft)
-            .map_err(|error| Unknown(format!("{}: {error}", service.cause)))
+        record_own(&service.label(), values, draft).map_err(|error| Unknown(format!("{}: {error}", service.cause)))
     }
 
-    fn file_variables(
-        &self,
-        service: &Service,
-        draft: &mut Draft,
-    ) -> Result<FileVariables, Unknown> {
+    fn file_variables(&self, service: &Service, draft: &mut Draft) -> Result<FileVariables, Unknown> {
         let mut found = FileVariables::default();
         for (layer, node) in service.items("env_file") {
             let written = node.get("path").unwrap_or(node).text().unwrap_or_default();
@@ -182,57 +157,29 @@ impl Translation<'_> {
     }
 
     /// Adds the variables of an application whose types share all settings. `values` gets the type's own settings.
-    fn add_shared(
-        &self,
-        service: &Service,
-        process: &mut Process,
-        values: &mut BTreeMap<String, String>,
-    ) {
+    fn add_shared(&self, service: &Service, process: &mut Process, values: &mut BTreeMap<String, String>) {
         for (name, template) in &service.environment {
-            if self.is_of_service(name)
-                || is_passed_on(template) && self.scope.value(name).is_none()
-            {
+            if self.is_of_service(name) || is_passed_on(template) && self.scope.value(name).is_none() {
                 continue;
             }
             process.env.insert(name.clone(), template.clone());
             // A setting with the same name would replace it.
             let own = self.scope.fill(template).text;
-            if self
-                .scope
-                .local
-                .get(name)
-                .is_some_and(|shared| *shared != own)
-            {
+            if self.scope.local.get(name).is_some_and(|shared| *shared != own) {
                 values.insert(name.clone(), own);
             }
         }
     }
 
     fn is_of_service(&self, name: &str) -> bool {
-        self.source
-            .compose
-            .existing
-            .is_some_and(|one| one.service_variables.contains(name))
+        self.source.compose.existing.is_some_and(|one| one.service_variables.contains(name))
     }
 
     /// Records the settings that the templates of a type refer to, and returns their names.
-    pub(super) fn record_settings(
-        &self,
-        process: &Process,
-        keys: &Keys,
-        draft: &mut Draft,
-    ) -> BTreeSet<String> {
+    pub(super) fn record_settings(&self, process: &Process, keys: &Keys, draft: &mut Draft) -> BTreeSet<String> {
         let scope = &self.scope;
-        let parameters = [
-            "environment",
-            "contents",
-            "launch_command",
-            "entrypoint",
-            "healthcheck",
-        ];
-        let parameters = parameters
-            .iter()
-            .filter(|key| !self.is_shared || **key == "contents");
+        let parameters = ["environment", "contents", "launch_command", "entrypoint", "healthcheck"];
+        let parameters = parameters.iter().filter(|key| !self.is_shared || **key == "contents");
         let mut templates: Vec<&str> = process.env.values().map(String::as_str).collect();
         for value in parameters.filter_map(|key| keys.get(key)) {
             let inner = value.as_object().into_iter().flat_map(|all| all.values());
@@ -241,44 +188,31 @@ impl Translation<'_> {
         let mut used: BTreeSet<String> = templates.iter().flat_map(|one| names(one)).collect();
         let owner = InstanceTypeName::parse(&process.name).ok();
         let is_own = |name: &str| {
-            let key = owner
-                .clone()
-                .map(Some)
-                .zip(name.parse::<VariableName>().ok());
+            let key = owner.clone().map(Some).zip(name.parse::<VariableName>().ok());
             key.is_some_and(|key| draft.settings.values.contains_key(&key))
         };
-        let shadowed: Vec<&str> = used
-            .iter()
-            .map(String::as_str)
-            .filter(|name| !self.is_shared && is_own(name))
-            .collect();
+        let shadowed: Vec<&str> =
+            used.iter().map(String::as_str).filter(|name| !self.is_shared && is_own(name)).collect();
         let shared = used.iter().filter_map(|name| scope.shared.get(name));
         let value_of = |name: &str| {
             (scope.is_set(name) || is_own(name)).then(|| {
-                let value = scope
-                    .value(name)
-                    .filter(|_| !scope.is_hidden(name) && !scope.existing.contains(name));
+                let value = scope.value(name).filter(|_| !scope.is_hidden(name) && !scope.existing.contains(name));
                 value.unwrap_or_else(|| name.to_owned())
             })
         };
-        let filled: Vec<_> = templates
-            .into_iter()
-            .chain(shared.map(String::as_str))
-            .map(|one| interpolate(one, &value_of))
-            .collect();
+        let filled: Vec<_> =
+            templates.into_iter().chain(shared.map(String::as_str)).map(|one| interpolate(one, &value_of)).collect();
         if !shadowed.is_empty() {
             draft.notice(format!(
                 "{}: unlike in Docker, `env_file` of `{}` also sets the value for its references to {}",
-                process.reason, process.name, shadowed.join(" ")
+                process.reason,
+                process.name,
+                shadowed.join(" ")
             ));
         }
         for one in filled {
             draft.settings.missing.extend(one.missing);
-            draft.needs.required.extend(
-                one.required
-                    .into_iter()
-                    .map(|name| (name, process.reason.clone())),
-            );
+            draft.needs.required.extend(one.required.into_iter().map(|name| (name, process.reason.clone())));
         }
         if keys.contains_key("inherit") {
             used.extend(scope.local.keys().cloned());

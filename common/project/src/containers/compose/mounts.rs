@@ -18,24 +18,10 @@ use crate::plan::draft::{Draft, Keys};
 const TIME_ZONE: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
 
 /// Devices that every sandbox has.
-const DEVICES: [&str; 5] = [
-    "/dev/null",
-    "/dev/random",
-    "/dev/shm",
-    "/dev/urandom",
-    "/dev/zero",
-];
+const DEVICES: [&str; 5] = ["/dev/null", "/dev/random", "/dev/shm", "/dev/urandom", "/dev/zero"];
 
 /// Directories of the machine's system, with which a container would watch or control it.
-const SYSTEM: [&str; 7] = [
-    "/proc",
-    "/sys",
-    "/dev",
-    "/run",
-    "/var/run",
-    "/var/lib/docker",
-    "/lib/modules",
-];
+const SYSTEM: [&str; 7] = ["/proc", "/sys", "/dev", "/run", "/var/run", "/var/lib/docker", "/lib/modules"];
 
 /// The mounts of a service, by their paths in the image.
 #[derive(Debug, Default)]
@@ -57,10 +43,7 @@ impl Mounts {
             Some(name) => format!("{name}:{path}"),
             None => path,
         });
-        let files = self
-            .files
-            .iter()
-            .map(|(path, source)| format!("{source}:{path}"));
+        let files = self.files.iter().map(|(path, source)| format!("{source}:{path}"));
         let lists = [
             ("volumes", volumes.collect()),
             ("files", files.collect()),
@@ -92,31 +75,21 @@ impl Translation<'_> {
     pub(super) fn mounts(&self, service: &Service, draft: &mut Draft) -> Result<Mounts, Unknown> {
         let mut mounts = Mounts::default();
         // An entry replaces that of an extended service with the same target.
-        let entries = service
-            .items("volumes")
-            .map(|(layer, node)| self.mount_entry(layer, node));
+        let entries = service.items("volumes").map(|(layer, node)| self.mount_entry(layer, node));
         for (target, entry) in entries.collect::<Result<BTreeMap<_, _>, _>>()? {
             let cause = entry.layer.place(entry.node);
             let refused = |reason| Unknown(format!("{cause}: `{}` {reason}", service.name));
             if entry.is_temporary {
                 mounts.ephemeral.push(target);
             } else if TIME_ZONE.contains(&&*entry.source) || TIME_ZONE.contains(&&*target) {
-                draft.notice(format!(
-                    "{cause}: the time zone of the machine is not passed on: set the variable TZ"
-                ));
+                draft.notice(format!("{cause}: the time zone of the machine is not passed on: set the variable TZ"));
             } else if !DEVICES.contains(&&*entry.source) || !target.starts_with("/dev/") {
                 check_source(&entry).map_err(refused)?;
-                let is_mounted = self
-                    .add_mount((&target, &entry), &mut mounts, draft)
-                    .map_err(refused)?;
-                mounts
-                    .read_only
-                    .extend((entry.is_read_only && is_mounted).then_some(target));
+                let is_mounted = self.add_mount((&target, &entry), &mut mounts, draft).map_err(refused)?;
+                mounts.read_only.extend((entry.is_read_only && is_mounted).then_some(target));
             }
         }
-        let temporary = service
-            .items("tmpfs")
-            .filter_map(|(_, node)| node.text()?.split(':').next());
+        let temporary = service.items("tmpfs").filter_map(|(_, node)| node.text()?.split(':').next());
         mounts.ephemeral.extend(temporary.filter_map(absolute_path));
         for (kind, directory) in [("configs", "/"), ("secrets", "/run/secrets")] {
             for (layer, node) in service.items(kind) {
@@ -128,50 +101,23 @@ impl Translation<'_> {
     }
 
     /// The target of an entry, and the rest of it.
-    fn mount_entry<'a>(
-        &self,
-        layer: &'a Layer,
-        node: &'a Node,
-    ) -> Result<(String, MountEntry<'a>), Unknown> {
+    fn mount_entry<'a>(&self, layer: &'a Layer, node: &'a Node) -> Result<(String, MountEntry<'a>), Unknown> {
         let cause = format!("{}: the mount", layer.place(node));
-        let text = |node: Option<&Node>| {
-            self.literal(node.and_then(Node::text).unwrap_or_default(), &cause)
-        };
+        let text = |node: Option<&Node>| self.literal(node.and_then(Node::text).unwrap_or_default(), &cause);
         let short = text(Some(node))?;
         let (source, target, is_read_only) = match short.split(':').collect::<Vec<_>>()[..] {
-            [""] => (
-                text(node.get("source"))?,
-                text(node.get("target"))?,
-                text(node.get("read_only"))? == "true",
-            ),
-            [source, target, ref options @ ..] => (
-                source.to_owned(),
-                target.to_owned(),
-                options
-                    .iter()
-                    .any(|all| all.split(',').any(|one| one == "ro")),
-            ),
+            [""] => (text(node.get("source"))?, text(node.get("target"))?, text(node.get("read_only"))? == "true"),
+            [source, target, ref options @ ..] => {
+                (source.to_owned(), target.to_owned(), options.iter().any(|all| all.split(',').any(|one| one == "ro")))
+            }
             _ => (String::new(), short.clone(), false),
         };
         // Docker takes a relative target as one below the root.
-        let path = absolute_path(&format!("/{target}")).ok_or_else(|| {
-            Unknown(format!(
-                "{cause} has the target `{target}`, which is not a valid path"
-            ))
-        })?;
+        let path = absolute_path(&format!("/{target}"))
+            .ok_or_else(|| Unknown(format!("{cause} has the target `{target}`, which is not a valid path")))?;
         let has_source = short.contains(':') || node.get("source").is_some();
         let is_temporary = text(node.get("type"))? == "tmpfs";
-        Ok((
-            path,
-            MountEntry {
-                layer,
-                node,
-                source,
-                is_read_only,
-                is_temporary,
-                has_source,
-            },
-        ))
+        Ok((path, MountEntry { layer, node, source, is_read_only, is_temporary, has_source }))
     }
 
     /// Adds an entry of `volumes`. Returns false if nothing is mounted at the target itself.
@@ -181,21 +127,12 @@ impl Translation<'_> {
         mounts: &mut Mounts,
         draft: &mut Draft,
     ) -> Result<bool, String> {
-        let MountEntry {
-            layer,
-            node,
-            source,
-            is_read_only,
-            ..
-        } = entry;
+        let MountEntry { layer, node, source, is_read_only, .. } = entry;
         let cause = layer.place(node);
         let is_path = source.starts_with(['.', '/', '~']);
         let local = layer.path(source).filter(|_| is_path);
         let inline = self.inline_files(entry, target);
-        let is_file = inline.contains_key(target)
-            || local
-                .as_ref()
-                .is_some_and(|path| self.source.has_anywhere(path));
+        let is_file = inline.contains_key(target) || local.as_ref().is_some_and(|path| self.source.has_anywhere(path));
         if is_file && !is_read_only {
             if Path::new(target)
                 .extension()
@@ -205,10 +142,11 @@ impl Translation<'_> {
                     "would lose the data in {target}, because only directories persist: mount the one that contains it"
                 ));
             }
-            draft.notice(format!("{cause}: each release gets {target} anew, so changes that the application makes to it are lost"));
+            draft.notice(format!(
+                "{cause}: each release gets {target} anew, so changes that the application makes to it are lost"
+            ));
         }
-        let has_entries =
-            |path: &&String| is_file || *path == "." || (self.source.has_entries)(path);
+        let has_entries = |path: &&String| is_file || *path == "." || (self.source.has_entries)(path);
         if !inline.is_empty() {
             if *is_read_only && !is_file {
                 mounts.read_only.extend(inline.keys().cloned());
@@ -229,19 +167,13 @@ impl Translation<'_> {
                 "mounts the file {source}, which the project lacks: put it there, and name it with a relative path"
             ));
         } else if is_path && local.is_none() && !source.starts_with("../files") {
-            draft.notice(format!(
-                "{cause}: {source} of the machine is not used: {target} is a new volume"
-            ));
+            draft.notice(format!("{cause}: {source} of the machine is not used: {target} is a new volume"));
         } else if let Some((_, volume)) = self.document.resource("volumes", source)
-            && let Some(key) = ["external", "driver_opts"].iter().find(|key| {
-                volume
-                    .get(key)
-                    .is_some_and(|one| one.text() != Some("false"))
-            })
+            && let Some(key) = ["external", "driver_opts"]
+                .iter()
+                .find(|key| volume.get(key).is_some_and(|one| one.text() != Some("false")))
         {
-            draft.notice(format!(
-                "{cause}: `{key}` of `{source}` has no effect here: {target} is a new volume"
-            ));
+            draft.notice(format!("{cause}: `{key}` of `{source}` has no effect here: {target} is a new volume"));
         }
         let written = source_of(node).unwrap_or_default();
         let name = volume_name(written, layer).filter(|_| entry.has_source);
@@ -252,59 +184,31 @@ impl Translation<'_> {
     /// The templates of the files that a catalog's conventions put at a target, or below it.
     fn inline_files(&self, entry: &MountEntry<'_>, target: &str) -> BTreeMap<String, String> {
         if let Some(content) = entry.node.get("content") {
-            return [(
-                target.to_owned(),
-                escape(content.text().unwrap_or_default()),
-            )]
-            .into();
+            return [(target.to_owned(), escape(content.text().unwrap_or_default()))].into();
         }
         let files = self.template.files.iter().filter_map(|(path, template)| {
-            let rest = Path::new(path)
-                .strip_prefix(&entry.source)
-                .ok()
-                .filter(|_| !entry.source.is_empty())?;
-            Some((
-                absolute_path(&format!("{target}/{}", rest.display()))?,
-                template.clone(),
-            ))
+            let rest = Path::new(path).strip_prefix(&entry.source).ok().filter(|_| !entry.source.is_empty())?;
+            Some((absolute_path(&format!("{target}/{}", rest.display()))?, template.clone()))
         });
         files.collect()
     }
 
     /// Adds an entry of `configs` or `secrets`, whose files are in `directory` by default.
-    fn add_resource(
-        &self,
-        (kind, directory): (&str, &str),
-        node: &Node,
-        mounts: &mut Mounts,
-    ) -> Result<(), String> {
+    fn add_resource(&self, (kind, directory): (&str, &str), node: &Node, mounts: &mut Mounts) -> Result<(), String> {
         let name = source_of(node).unwrap_or_default();
         let target = node.get("target").and_then(Node::text).unwrap_or(name);
         let target = Path::new(directory).join(self.scope.fill(target).text);
-        let missing = || {
-            format!("`{name}` must have a `file` in the project, a `content` or an `environment`")
-        };
+        let missing = || format!("`{name}` must have a `file` in the project, a `content` or an `environment`");
         let target = absolute_path(&target.to_string_lossy()).ok_or_else(missing)?;
         let (root, definition) = self.document.resource(kind, name).ok_or_else(missing)?;
-        let file = definition
-            .get("file")
-            .and_then(Node::text)
-            .map(|file| self.scope.fill(file).text);
-        let variable = definition
-            .get("environment")
-            .and_then(Node::text)
-            .map(required);
-        let inline = variable
-            .or_else(|| inline_template(definition))
-            .map(|one| self.scope.defer(&one));
-        if let Some(template) = inline.or_else(|| self.template.files.get(file.as_ref()?).cloned())
-        {
+        let file = definition.get("file").and_then(Node::text).map(|file| self.scope.fill(file).text);
+        let variable = definition.get("environment").and_then(Node::text).map(required);
+        let inline = variable.or_else(|| inline_template(definition)).map(|one| self.scope.defer(&one));
+        if let Some(template) = inline.or_else(|| self.template.files.get(file.as_ref()?).cloned()) {
             mounts.contents.insert(target.clone(), template);
         } else {
             let file = file.and_then(|file| root.path(&file));
-            let file = file
-                .filter(|file| self.source.has_anywhere(file))
-                .ok_or_else(missing)?;
+            let file = file.filter(|file| self.source.has_anywhere(file)).ok_or_else(missing)?;
             mounts.files.insert(target.clone(), file);
         }
         mounts.read_only.push(target);
@@ -322,22 +226,10 @@ pub(super) fn inline_template(definition: &Node) -> Option<String> {
 /// Refuses what no application can mount.
 fn check_source(MountEntry { source, node, .. }: &MountEntry<'_>) -> Result<(), String> {
     if source.ends_with("docker.sock") || source.ends_with("podman.sock") {
-        Err(
-            "needs the Docker socket, but no Docker runs here: remove the line or the service"
-                .to_owned(),
-        )
-    } else if source == "/"
-        || SYSTEM
-            .iter()
-            .any(|system| Path::new(source).starts_with(system))
-    {
-        Err(format!(
-            "needs {source} of the machine, which applications cannot see"
-        ))
-    } else if node
-        .get("volume")
-        .is_some_and(|volume| volume.get("subpath").is_some())
-    {
+        Err("needs the Docker socket, but no Docker runs here: remove the line or the service".to_owned())
+    } else if source == "/" || SYSTEM.iter().any(|system| Path::new(source).starts_with(system)) {
+        Err(format!("needs {source} of the machine, which applications cannot see"))
+    } else if node.get("volume").is_some_and(|volume| volume.get("subpath").is_some()) {
         Err("mounts a part of a volume: give that part a volume of its own".to_owned())
     } else {
         Ok(())
@@ -346,39 +238,25 @@ fn check_source(MountEntry { source, node, .. }: &MountEntry<'_>) -> Result<(), 
 
 /// True for a path that does not exist, and for which Docker's empty directory would be wrong.
 fn is_meant_as_file(entry: &MountEntry<'_>, target: &str) -> bool {
-    let mut flags = ["is_directory", "isDirectory"]
-        .iter()
-        .filter_map(|key| entry.node.get(key)?.text());
+    let mut flags = ["is_directory", "isDirectory"].iter().filter_map(|key| entry.node.get(key)?.text());
     !flags.any(|flag| flag == "true")
-        && Path::new(&entry.source)
-            .extension()
-            .is_some_and(|end| end != "d")
+        && Path::new(&entry.source).extension().is_some_and(|end| end != "d")
         && Path::new(target).extension().is_some()
 }
 
 /// The name of the volume for a mount as it is written; none if it has no source. Services that mount the same path of
 /// the machine share their volume. The values of variables do not count, because a `git push` has no `.env`.
 fn volume_name(written: &str, layer: &Layer) -> Option<String> {
-    let named = interpolate(written, &|name| {
-        Some(if name == "PWD" {
-            ".".to_owned()
-        } else {
-            format!("variable+{name}")
-        })
-    });
+    let named =
+        interpolate(written, &|name| Some(if name == "PWD" { ".".to_owned() } else { format!("variable+{name}") }));
     let source = named.text.split(':').next()?.trim_end_matches('/');
     let is_path = source.starts_with(['.', '/', '~']);
-    let moved = layer
-        .path(source)
-        .filter(|_| is_path && layer.directory != ".");
+    let moved = layer.path(source).filter(|_| is_path && layer.directory != ".");
     let name = moved
         .as_deref()
         .unwrap_or(source)
         .trim_start_matches("./")
-        .replace(
-            |one: char| !one.is_ascii_alphanumeric() && !"-_.".contains(one),
-            "+",
-        );
+        .replace(|one: char| !one.is_ascii_alphanumeric() && !"-_.".contains(one), "+");
     if is_path {
         return Some(format!("path+{name}"));
     }
@@ -388,19 +266,12 @@ fn volume_name(written: &str, layer: &Layer) -> Option<String> {
 /// Warns about directories that are one inside the other in Docker, but separate volumes here.
 pub(super) fn warn_nested(all: &[(&Service, Mounts)], draft: &mut Draft) {
     let paths = all.iter().flat_map(|(service, mounts)| {
-        let names = mounts
-            .volumes
-            .iter()
-            .filter_map(|(target, name)| Some((target, name.as_ref()?)));
-        names
-            .filter(|(_, name)| name.starts_with("path+"))
-            .map(move |one| (service, one))
+        let names = mounts.volumes.iter().filter_map(|(target, name)| Some((target, name.as_ref()?)));
+        names.filter(|(_, name)| name.starts_with("path+")).map(move |one| (service, one))
     });
     for (service, (target, name)) in paths.clone() {
-        let mut outer = paths.clone().filter(|(_, (_, other))| {
-            name.strip_prefix(*other)
-                .is_some_and(|rest| rest.starts_with('+'))
-        });
+        let mut outer =
+            paths.clone().filter(|(_, (_, other))| name.strip_prefix(*other).is_some_and(|rest| rest.starts_with('+')));
         if let Some((other, (path, _))) = outer.next() {
             draft.warn(format!(
                 "{}: {target} of `{}` is a volume of its own, although Docker has it inside of {path} of `{}`",

@@ -26,19 +26,12 @@ impl Translation<'_> {
         draft: &mut Draft,
     ) -> Result<(), Unknown> {
         let others = || self.running().filter(|other| other.name != service.name);
-        let awaited: Vec<&str> = others()
-            .filter_map(|other| other.condition_for(&service.name))
-            .collect();
+        let awaited: Vec<&str> = others().filter_map(|other| other.condition_for(&service.name)).collect();
         let after = others().filter(|other| service.condition_for(&other.name).is_some());
         let mut aliases = service.names(&self.document.services, &self.scope);
         aliases.retain(|name| *name != process.name && ServiceName::parse(name).is_ok());
-        for (key, names) in [
-            ("after", after.map(Service::label).collect()),
-            ("aliases", aliases),
-        ] {
-            process
-                .keys
-                .extend((!names.is_empty()).then(|| (key, json!(names))));
+        for (key, names) in [("after", after.map(Service::label).collect()), ("aliases", aliases)] {
+            process.keys.extend((!names.is_empty()).then(|| (key, json!(names))));
         }
         let site = self.sites.iter().find(|site| site.service == service.name);
         let restart = self.restart_policy(service, draft);
@@ -47,10 +40,7 @@ impl Translation<'_> {
             if self.is_shared {
                 return add_release_command(process, draft);
             }
-            keys.extend([
-                ("ready", "completed".into()),
-                ("start_timeout", COMPLETION_TIMEOUT.into()),
-            ]);
+            keys.extend([("ready", "completed".into()), ("start_timeout", COMPLETION_TIMEOUT.into())]);
         } else {
             let may_exit = restart.is_some_and(|policy| policy != "always");
             let port = match site {
@@ -58,9 +48,7 @@ impl Translation<'_> {
                 None => self.private_port(service, !awaited.is_empty() && !may_exit),
             };
             process.is_worker = port.is_none();
-            process
-                .keys
-                .extend(port.flatten().map(|port| ("port", port.into())));
+            process.keys.extend(port.flatten().map(|port| ("port", port.into())));
             if port.is_some() && site.is_none_or(|site| site.parent.is_some()) {
                 process.keys.insert("public", false.into());
             }
@@ -79,26 +67,15 @@ impl Translation<'_> {
     }
 
     /// Adds the paths that lead to other services, and names the ports that are not published here.
-    fn add_site(
-        &self,
-        service: &Service,
-        site: Option<&Site>,
-        process: &mut Process,
-        draft: &mut Draft,
-    ) {
+    fn add_site(&self, service: &Service, site: Option<&Site>, process: &mut Process, draft: &mut Draft) {
         let below = self.sites.iter().filter_map(|other| {
             let (parent, path) = other.parent.as_ref()?;
-            (*parent == service.name)
-                .then(|| json!({ "path": path, "to": crate::plan::draft::label(&other.service) }))
+            (*parent == service.name).then(|| json!({ "path": path, "to": crate::plan::draft::label(&other.service) }))
         });
         let routes: Vec<_> = below.collect();
-        process
-            .keys
-            .extend((!routes.is_empty()).then(|| ("routes", routes.into())));
+        process.keys.extend((!routes.is_empty()).then(|| ("routes", routes.into())));
         let published = service.ports("ports", &self.scope).into_iter();
-        let published = published
-            .filter(|port| port.published.is_some())
-            .map(|port| port.target);
+        let published = published.filter(|port| port.published.is_some()).map(|port| port.target);
         let sites = self.sites.iter().filter(|one| one.service == service.name);
         let wanted = published.chain(sites.filter_map(|one| one.port));
         for port in wanted.filter(|port| site.is_none_or(|site| site.port != Some(*port))) {
@@ -115,9 +92,7 @@ impl Translation<'_> {
     fn private_port(&self, service: &Service, is_server: bool) -> Option<Option<u16>> {
         let names = service.names(&self.document.services, &self.scope);
         let others = self.running().filter(|other| other.name != service.name);
-        let mentions: Vec<Option<u16>> = others
-            .flat_map(|other| self.mentions(other, &names))
-            .collect();
+        let mentions: Vec<Option<u16>> = others.flat_map(|other| self.mentions(other, &names)).collect();
         let mut declared: Vec<u16> = ["expose", "ports"]
             .iter()
             .flat_map(|key| service.ports(key, &self.scope))
@@ -134,25 +109,16 @@ impl Translation<'_> {
 
     /// Each place where the variables or commands of a service use one of these names as a host, with its port.
     fn mentions(&self, service: &Service, names: &[String]) -> Vec<Option<u16>> {
-        let variables = service
-            .environment
-            .iter()
-            .map(|(name, one)| (name.as_str(), one.as_str()));
+        let variables = service.environment.iter().map(|(name, one)| (name.as_str(), one.as_str()));
         let commands = service.commands().into_iter().map(|command| ("", command));
         let mut found = Vec::new();
         for (variable, template) in variables.chain(commands) {
             let value = self.scope.fill(template).text;
             let variable = variable.to_ascii_uppercase();
-            let is_host = ["HOST", "SERVER", "ADDR"]
-                .iter()
-                .any(|part| variable.contains(part));
-            let authorities = value
-                .split("://")
-                .skip(1)
-                .filter_map(|url| url.split(['/', '?', ' ', ',']).next()?.rsplit('@').next());
-            let pairs = value
-                .split([' ', ',', ';', '=', '\'', '"'])
-                .filter(|word| word.contains(':'));
+            let is_host = ["HOST", "SERVER", "ADDR"].iter().any(|part| variable.contains(part));
+            let authorities =
+                value.split("://").skip(1).filter_map(|url| url.split(['/', '?', ' ', ',']).next()?.rsplit('@').next());
+            let pairs = value.split([' ', ',', ';', '=', '\'', '"']).filter(|word| word.contains(':'));
             for address in authorities.chain(pairs).chain(is_host.then_some(&*value)) {
                 let (host, port) = match address.split_once(':') {
                     Some((host, port)) => match port.parse() {
@@ -172,10 +138,7 @@ impl Translation<'_> {
         let policy = service.text(&["deploy", "restart_policy", "condition"], &self.scope);
         let policy = policy.or_else(|| service.text(&["restart"], &self.scope))?;
         if policy.starts_with("on-failure:") {
-            draft.notice(format!(
-                "{}: `{}` restarts after each failure, without a limit",
-                service.cause, service.name
-            ));
+            draft.notice(format!("{}: `{}` restarts after each failure, without a limit", service.cause, service.name));
         }
         Some(match policy.split(':').next()? {
             "no" | "none" | "false" => "never",

@@ -102,7 +102,9 @@ impl OwnServices {
             if has_word(name, ONE_OFF) && !line.is_empty() {
                 draft.release.push(Command::new(line.join(" "), &reason));
                 for variable in values.keys() {
-                    draft.warn(format!("{reason}: `{name}` runs with the variables of `web`, so its own {variable} is left out"));
+                    draft.warn(format!(
+                        "{reason}: `{name}` runs with the variables of `web`, so its own {variable} is left out"
+                    ));
                 }
                 continue;
             } else if !is_worker {
@@ -123,7 +125,10 @@ fn parse(source: &Source<'_>, file: &str, draft: &mut Draft) -> Option<std::rc::
     if let Err(fault) = &parsed
         && !has_word(file, UNRELATED)
     {
-        draft.refuse(format!("{file}:{}: {}. Correct the file, or rename it to {file}.off to continue without what it declares", fault.line, fault.message));
+        draft.refuse(format!(
+            "{file}:{}: {}. Correct the file, or rename it to {file}.off to continue without what it declares",
+            fault.line, fault.message
+        ));
     }
     let (root, _) = parsed.ok()?;
     let services = super::services_of(&root).iter();

@@ -51,7 +51,9 @@ pub(super) fn read(source: &Source<'_>, file: &str, service: &Node, draft: &mut 
     for node in service.one_or_more("env_file") {
         let path = node.get("path").unwrap_or(node).text().unwrap_or_default();
         values.extend(env_file(source, file, path).unwrap_or_else(|| {
-            draft.notice(format!("{file}: {path} is private or missing, and has no sample: `pm env import APP FILE` sets its variables"));
+            draft.notice(format!(
+                "{file}: {path} is private or missing, and has no sample: `pm env import APP FILE` sets its variables"
+            ));
             draft.open_variables = None;
             Values::new()
         }));

@@ -24,10 +24,7 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("gpus", "devices of the machine"),
     ("pid", "the processes of others"),
     ("provider", "a plugin of Docker"),
-    (
-        "volumes_from",
-        "all volumes of another service; name them under `volumes`",
-    ),
+    ("volumes_from", "all volumes of another service; name them under `volumes`"),
 ];
 
 /// Keys that are carried over, or whose effect is automatic.
@@ -41,27 +38,17 @@ impl Translation<'_> {
     pub(super) fn check_keys(&self, service: &Service, draft: &mut Draft) -> Result<(), Unknown> {
         for (layer, entry) in service.entries() {
             let key = &entry.key;
-            let cause = format!(
-                "{}:{}: `{key}` of `{}`",
-                layer.file, entry.position.line, service.name
-            );
-            let is_off = service
-                .find(&[key])
-                .is_none_or(|(_, node)| match node.text() {
-                    Some(text) => {
-                        ["false", "bridge", "private", ""].contains(&&*self.scope.fill(text).text)
-                    }
-                    None => node.items().is_empty() && node.entries().is_empty(),
-                });
+            let cause = format!("{}:{}: `{key}` of `{}`", layer.file, entry.position.line, service.name);
+            let is_off = service.find(&[key]).is_none_or(|(_, node)| match node.text() {
+                Some(text) => ["false", "bridge", "private", ""].contains(&&*self.scope.fill(text).text),
+                None => node.items().is_empty() && node.entries().is_empty(),
+            });
             match UNSUPPORTED.iter().find(|(name, _)| name == key) {
                 _ if is_off => {}
                 Some((_, needs)) => {
-                    return Err(Unknown(format!(
-                        "{cause} is not possible here: it needs {needs}"
-                    )));
+                    return Err(Unknown(format!("{cause} is not possible here: it needs {needs}")));
                 }
-                None if key.starts_with("x-")
-                    || HANDLED.split_whitespace().any(|one| one == key) => {}
+                None if key.starts_with("x-") || HANDLED.split_whitespace().any(|one| one == key) => {}
                 None => draft.notice(format!("{cause} has no effect here")),
             }
         }
@@ -69,20 +56,10 @@ impl Translation<'_> {
     }
 
     /// The type of a service, and the parameters of its image.
-    pub(super) fn process(
-        &self,
-        service: &Service,
-        mut mounts: Mounts,
-    ) -> Result<(Process, Keys), Unknown> {
-        let mut keys = Keys::from([
-            self.image(service, &mut mounts)?,
-            ("interpolate", true.into()),
-        ]);
+    pub(super) fn process(&self, service: &Service, mut mounts: Mounts) -> Result<(Process, Keys), Unknown> {
+        let mut keys = Keys::from([self.image(service, &mut mounts)?, ("interpolate", true.into())]);
         if keys.contains_key("image") {
-            keys.extend(
-                self.image_template(service)
-                    .map(|template| ("image_template", template.into())),
-            );
+            keys.extend(self.image_template(service).map(|template| ("image_template", template.into())));
         }
         mounts.add_to(&mut keys, !self.is_shared);
         for (key, parameter) in [("user", "user"), ("working_dir", "directory")] {
@@ -95,39 +72,22 @@ impl Translation<'_> {
         let mut process = Process::new(&service.name, Program::Image(Keys::new()), &service.cause);
         let replicas = text(&["deploy", "replicas"]).or_else(|| text(&["scale"]));
         process.quantity = replicas.and_then(|count| count.parse().ok());
-        let memory =
-            text(&["deploy", "resources", "limits", "memory"]).or_else(|| text(&["mem_limit"]));
-        let memory = memory
-            .map(|one| one.to_ascii_uppercase())
-            .filter(|one| is_memory(one));
-        process
-            .keys
-            .extend(memory.map(|memory| ("limits", json!({ "memory": memory }))));
+        let memory = text(&["deploy", "resources", "limits", "memory"]).or_else(|| text(&["mem_limit"]));
+        let memory = memory.map(|one| one.to_ascii_uppercase()).filter(|one| is_memory(one));
+        process.keys.extend(memory.map(|memory| ("limits", json!({ "memory": memory }))));
         // Manifests cannot name this signal, but the images that need it do.
-        let signal =
-            text(&["stop_signal"]).filter(|one| StopSignal::parse(one) != Some(StopSignal::Winch));
+        let signal = text(&["stop_signal"]).filter(|one| StopSignal::parse(one) != Some(StopSignal::Winch));
         let grace = text(&["stop_grace_period"]).as_deref().and_then(seconds);
-        let stop = mapping([
-            ("signal", signal),
-            ("grace", grace.map(|one| format!("{one}s"))),
-        ]);
-        process
-            .keys
-            .extend((!stop.is_empty()).then(|| ("stop", stop.into())));
+        let stop = mapping([("signal", signal), ("grace", grace.map(|one| format!("{one}s")))]);
+        process.keys.extend((!stop.is_empty()).then(|| ("stop", stop.into())));
         Ok((process, keys))
     }
 
     /// The text at a path of keys, for the manifest.
     fn literal_at(&self, service: &Service, path: &[&str]) -> Result<Option<String>, Unknown> {
-        let found = service
-            .find(path)
-            .and_then(|(layer, node)| Some((layer.place(node), node.text()?)));
-        let literal = found.map(|(place, text)| {
-            self.literal(
-                text,
-                &format!("{place}: `{}` of `{}`", path.join("."), service.name),
-            )
-        });
+        let found = service.find(path).and_then(|(layer, node)| Some((layer.place(node), node.text()?)));
+        let literal = found
+            .map(|(place, text)| self.literal(text, &format!("{place}: `{}` of `{}`", path.join("."), service.name)));
         literal.transpose()
     }
 
@@ -143,40 +103,26 @@ impl Translation<'_> {
     /// The image of a service as far as it is known here. The cluster replaces one that needs a secret setting.
     fn image_name(&self, service: &Service) -> Result<Option<String>, Unknown> {
         let scope = &self.scope;
-        let is_unreadable =
-            |name: &str| scope.existing.contains(name) && scope.value(name).is_none();
-        let template = self
-            .image_template(service)
-            .filter(|template| names(template).iter().any(|name| is_unreadable(name)));
+        let is_unreadable = |name: &str| scope.existing.contains(name) && scope.value(name).is_none();
+        let template =
+            self.image_template(service).filter(|template| names(template).iter().any(|name| is_unreadable(name)));
         let Some(template) = template else {
             return self.literal_at(service, &["image"]);
         };
-        let value_of = |name: &str| {
-            scope
-                .value(name)
-                .or_else(|| is_unreadable(name).then(|| "unknown".to_owned()))
-        };
+        let value_of = |name: &str| scope.value(name).or_else(|| is_unreadable(name).then(|| "unknown".to_owned()));
         Ok(Some(interpolate(&template, &value_of).text))
     }
 
     /// The parameter `build` or `image`. Adds the volumes of a Dockerfile to `mounts`.
-    fn image(
-        &self,
-        service: &Service,
-        mounts: &mut Mounts,
-    ) -> Result<(&'static str, Value), Unknown> {
-        let refused =
-            |reason: &str| Unknown(format!("{}: `{}` {reason}", service.cause, service.name));
+    fn image(&self, service: &Service, mounts: &mut Mounts) -> Result<(&'static str, Value), Unknown> {
+        let refused = |reason: &str| Unknown(format!("{}: `{}` {reason}", service.cause, service.name));
         // A service may use the image that another one builds.
         let image = service.text(&["image"], &self.scope);
-        let mut builders = self
-            .document
-            .services
-            .iter()
-            .filter(|other| other.find(&["build"]).is_some());
-        let builder = service.find(&["build"]).map(|_| service).or_else(|| {
-            builders.find(|other| image.is_some() && other.text(&["image"], &self.scope) == image)
-        });
+        let mut builders = self.document.services.iter().filter(|other| other.find(&["build"]).is_some());
+        let builder = service
+            .find(&["build"])
+            .map(|_| service)
+            .or_else(|| builders.find(|other| image.is_some() && other.text(&["image"], &self.scope) == image));
         let Some(builder) = builder else {
             let image = self.image_name(service)?;
             let image = image.ok_or_else(|| refused("has neither `image` nor `build`"))?;
@@ -189,18 +135,12 @@ impl Translation<'_> {
         };
         let field = |key| self.literal_at(builder, &["build", key]);
         let written = field("context")?.or(self.literal_at(builder, &["build"])?);
-        let layer = builder
-            .find(&["build", "context"])
-            .or_else(|| builder.find(&["build"]));
+        let layer = builder.find(&["build", "context"]).or_else(|| builder.find(&["build"]));
         let context = layer.and_then(|(layer, _)| layer.path(&written.unwrap_or_default()));
-        let context = context.ok_or_else(|| {
-            refused("is built from outside of the project: deploy the directory that contains both")
-        })?;
+        let context = context
+            .ok_or_else(|| refused("is built from outside of the project: deploy the directory that contains both"))?;
         let (file, target) = (field("dockerfile")?, field("target")?);
-        let path = relative(&format!(
-            "{context}/{}",
-            file.as_deref().unwrap_or(docker::FILE)
-        ));
+        let path = relative(&format!("{context}/{}", file.as_deref().unwrap_or(docker::FILE)));
         let text = path
             .filter(|_| builder.find(&["build", "dockerfile_inline"]).is_none())
             .and_then(|path| (self.source.read)(&path))
@@ -210,11 +150,7 @@ impl Translation<'_> {
                 mounts.volumes.entry(path).or_default();
             }
         }
-        let mut keys = mapping([
-            ("context", Some(context)),
-            ("dockerfile", file),
-            ("target", target),
-        ]);
+        let mut keys = mapping([("context", Some(context)), ("dockerfile", file), ("target", target)]);
         let mut arguments = Map::new();
         for (name, value) in builder.pairs(&["build", "args"]) {
             let cause = format!("{}: the build argument {name}", builder.cause);
@@ -230,7 +166,5 @@ impl Translation<'_> {
 /// A mapping of the texts that exist.
 fn mapping<const N: usize>(texts: [(&str, Option<String>); N]) -> Map<String, Value> {
     let entries = texts.into_iter();
-    entries
-        .filter_map(|(key, text)| Some((key.to_owned(), Value::from(text?))))
-        .collect()
+    entries.filter_map(|(key, text)| Some((key.to_owned(), Value::from(text?)))).collect()
 }

@@ -49,24 +49,15 @@ impl Scope {
     pub(super) fn read(name: &str, source: &Source<'_>) -> Result<Self, Unknown> {
         let built_in = [("PWD", "."), ("COMPOSE_PROJECT_NAME", name)];
         let existing = source.compose.existing.iter();
-        let stored = existing
-            .clone()
-            .flat_map(|existing| existing.variables.clone());
+        let stored = existing.clone().flat_map(|existing| existing.variables.clone());
         let stored = stored.filter(|(name, value)| {
-            source.compose.follows_settings
-                && !value.is_empty()
-                && !is_secret_name(name)
-                && !value.contains("${{")
+            source.compose.follows_settings && !value.is_empty() && !is_secret_name(name) && !value.contains("${{")
         });
         Ok(Self {
             stored: stored.collect(),
             local: read_file(source, ENV_FILE)?.unwrap_or_default(),
-            existing: existing
-                .flat_map(|one| one.variables.keys().cloned())
-                .collect(),
-            built_in: built_in
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .into(),
+            existing: existing.flat_map(|one| one.variables.keys().cloned()).collect(),
+            built_in: built_in.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             ..Self::default()
         })
     }
@@ -91,11 +82,7 @@ impl Scope {
     /// The value of a variable, as far as the project's files or the readable settings have it.
     pub(super) fn value(&self, name: &str) -> Option<String> {
         let local = |name: &str| {
-            self.local
-                .get(name)
-                .or_else(|| self.built_in.get(name))
-                .or_else(|| self.stored.get(name))
-                .cloned()
+            self.local.get(name).or_else(|| self.built_in.get(name)).or_else(|| self.stored.get(name)).cloned()
         };
         local(name).or_else(|| Some(interpolate(self.shared.get(name)?, &local).text))
     }
@@ -124,9 +111,7 @@ impl Scope {
 
     /// True if a variable will have a value in the cluster.
     pub(super) fn is_set(&self, name: &str) -> bool {
-        self.value(name).is_some()
-            || self.generated.contains_key(name)
-            || self.existing.contains(name)
+        self.value(name).is_some() || self.generated.contains_key(name) || self.existing.contains(name)
     }
 
     /// True for a variable whose value must not, or cannot, be written to the manifest.
@@ -137,10 +122,7 @@ impl Scope {
                     || value.contains("://") && !texts_to_mask(name, value).is_empty()
             }
             (None, Some(template)) => {
-                template.contains("${{")
-                    || names(template)
-                        .iter()
-                        .any(|one| self.generated.contains_key(one))
+                template.contains("${{") || names(template).iter().any(|one| self.generated.contains_key(one))
             }
             (None, None) => self.generated.contains_key(name),
         }
@@ -168,9 +150,10 @@ impl Scope {
             let colon = if modifier.starts_with(':') { ":" } else { "" };
             // No setting can have these names.
             let is_fixed = variable_name(name).is_err() || self.built_in.contains_key(name);
-            let shared = self.shared.get(name).filter(|value| {
-                (expands || is_fixed) && !self.local.contains_key(name) && !value.is_empty()
-            });
+            let shared = self
+                .shared
+                .get(name)
+                .filter(|value| (expands || is_fixed) && !self.local.contains_key(name) && !value.is_empty());
             match (shared, operator) {
                 (Some(value), "" | "-" | "?") => value.clone(),
                 (None, "-") if is_fixed && self.value(name).is_none() => inner(argument),
@@ -204,12 +187,7 @@ pub(super) fn required(name: &str) -> String {
 }
 
 /// The variables in a file; none if it is missing, as after a `git push`.
-pub(super) fn read_file(
-    source: &Source<'_>,
-    path: &str,
-) -> Result<Option<BTreeMap<String, String>>, Unknown> {
-    let parsed = (source.read)(path)
-        .map(|text| (source.parse_variables)(&text))
-        .transpose();
+pub(super) fn read_file(source: &Source<'_>, path: &str) -> Result<Option<BTreeMap<String, String>>, Unknown> {
+    let parsed = (source.read)(path).map(|text| (source.parse_variables)(&text)).transpose();
     parsed.map_err(|reason| Unknown(format!("could not read {path}: {reason}")))
 }

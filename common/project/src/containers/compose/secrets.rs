@@ -24,8 +24,7 @@ const FOREIGN_WORDS: &str = "ACCESS ALLOW API APIKEY AWS AZURE BOT CAPTCHA CLIEN
 pub(super) fn format_for(name: &str) -> Option<SecretFormat> {
     let name = name.to_ascii_uppercase();
     let last = name.rsplit(['_', '.', '-']).next()?;
-    let is_random =
-        is_secret_name(&name) && has_word(last, RANDOM_ENDINGS) && !has_word(&name, FOREIGN_WORDS);
+    let is_random = is_secret_name(&name) && has_word(last, RANDOM_ENDINGS) && !has_word(&name, FOREIGN_WORDS);
     // Rails and Phoenix refuse a shorter `SECRET_KEY_BASE`, and ciphers a longer key.
     let length = if name.ends_with("_BASE") { 64 } else { 32 };
     is_random.then_some(SecretFormat::Alphanumeric(length))
@@ -43,20 +42,14 @@ fn only_reference(template: &str) -> Option<&str> {
 /// files.
 pub(super) fn generate(services: &[Service], files: &[String], scope: &mut Scope) {
     // A `.env` that was copied from an example has empty ones.
-    let is_blank =
-        |name: &String, value: &mut String| value.is_empty() && format_for(name).is_some();
+    let is_blank = |name: &String, value: &mut String| value.is_empty() && format_for(name).is_some();
     let mut blank: BTreeMap<_, _> = scope.local.extract_if(.., is_blank).collect();
     let mut found = Vec::new();
     for service in services {
         let variables = service.environment.iter();
         let variables = variables.map(|(key, template)| (Some(key), template.as_str()));
-        let others = service
-            .commands()
-            .into_iter()
-            .chain(files.iter().map(String::as_str));
-        let is_redis = ["redis", "valkey", "keydb", "dragonfly"]
-            .iter()
-            .any(|one| service.product(scope).contains(one));
+        let others = service.commands().into_iter().chain(files.iter().map(String::as_str));
+        let is_redis = ["redis", "valkey", "keydb", "dragonfly"].iter().any(|one| service.product(scope).contains(one));
         for (key, template) in variables.chain(others.map(|template| (None, template))) {
             let key = key.filter(|_| only_reference(template).is_some());
             for name in scope.fill(template).missing {
@@ -65,11 +58,7 @@ pub(super) fn generate(services: &[Service], files: &[String], scope: &mut Scope
                 let format = format_for(&name).or_else(|| format_for(by_key?));
                 // A Redis without a password refuses a client that has one.
                 let format = format.filter(|_| is_redis || !name.contains("REDIS"));
-                found.extend(
-                    format
-                        .filter(|_| variable_name(&name).is_ok())
-                        .map(|format| (name, format)),
-                );
+                found.extend(format.filter(|_| variable_name(&name).is_ok()).map(|format| (name, format)));
             }
         }
     }
@@ -97,25 +86,16 @@ pub(super) fn leave_out_empty(service: &mut Service, scope: &Scope) {
 /// Writes the variables of a catalog and the generated secrets that the `used` names lead to.
 pub(super) fn add_to_manifest(used: &BTreeSet<String>, scope: &Scope, draft: &mut Draft) {
     let shared = scope.shared.iter().filter(|(name, _)| used.contains(*name));
-    draft
-        .env
-        .extend(shared.map(|(name, value)| (name.clone(), value.clone())));
+    draft.env.extend(shared.map(|(name, value)| (name.clone(), value.clone())));
     let indirect: BTreeSet<String> = draft.env.values().flat_map(|one| names(one)).collect();
-    let generated = scope.generated.iter().filter(|(name, _)| {
-        (used.contains(*name) || indirect.contains(*name)) && !scope.local.contains_key(*name)
-    });
-    draft
-        .secrets
-        .extend(generated.map(|(name, format)| (name.clone(), *format)));
-    let new = draft
-        .secrets
-        .keys()
-        .filter(|name| !scope.existing.contains(*name));
+    let generated = scope
+        .generated
+        .iter()
+        .filter(|(name, _)| (used.contains(*name) || indirect.contains(*name)) && !scope.local.contains_key(*name));
+    draft.secrets.extend(generated.map(|(name, format)| (name.clone(), *format)));
+    let new = draft.secrets.keys().filter(|name| !scope.existing.contains(*name));
     let new: Vec<&str> = new.map(String::as_str).collect();
     if !new.is_empty() {
-        draft.notice(format!(
-            "these secrets are generated, and `pm env get APP NAME` shows each: {}",
-            new.join(" ")
-        ));
+        draft.notice(format!("these secrets are generated, and `pm env get APP NAME` shows each: {}", new.join(" ")));
     }
 }

@@ -34,10 +34,7 @@ pub(super) struct Layer {
 impl Layer {
     /// Another mapping of the same file.
     pub(super) fn with(&self, node: &Rc<Node>) -> Self {
-        Self {
-            node: Rc::clone(node),
-            ..self.clone()
-        }
+        Self { node: Rc::clone(node), ..self.clone() }
     }
 
     /// The file and the line of one of its values.
@@ -109,9 +106,7 @@ impl Service {
     /// The value at a path of keys, and the definition that has it.
     pub(super) fn find(&self, path: &[&str]) -> Option<(&Layer, &Node)> {
         self.layers.iter().rev().find_map(|layer| {
-            let node = path
-                .iter()
-                .try_fold(&*layer.node, |node, key| node.get(key))?;
+            let node = path.iter().try_fold(&*layer.node, |node, key| node.get(key))?;
             (!node.is_null()).then_some((layer, node))
         })
     }
@@ -135,34 +130,23 @@ impl Service {
 
     /// The pairs under a path of keys, each written as a mapping or as a list of `NAME=value`.
     pub(super) fn pairs(&self, path: &[&str]) -> Vec<(String, Option<String>)> {
-        let nodes = self.layers.iter().map(|layer| {
-            path.iter()
-                .try_fold(&*layer.node, |node, key| node.get(key))
-        });
+        let nodes = self.layers.iter().map(|layer| path.iter().try_fold(&*layer.node, |node, key| node.get(key)));
         nodes.flat_map(super::variables).collect()
     }
 
     /// The names by which others reach it, its own first.
     pub(super) fn names(&self, all: &[Self], scope: &Scope) -> Vec<String> {
-        let networks = self
-            .layers
-            .iter()
-            .filter_map(|one| one.node.get("networks"));
+        let networks = self.layers.iter().filter_map(|one| one.node.get("networks"));
         let aliases = networks
             .flat_map(Node::entries)
             .flat_map(|network| network.value.one_or_more("aliases"))
             .filter_map(Node::text);
         let links = all.iter().flat_map(|other| other.items("links"));
-        let links =
-            links.filter_map(|(_, link)| link.text()?.strip_prefix(&self.name)?.strip_prefix(':'));
+        let links = links.filter_map(|(_, link)| link.text()?.strip_prefix(&self.name)?.strip_prefix(':'));
         let own = ["container_name", "hostname"].into_iter();
         let own = own.filter_map(|key| self.find(&[key])?.1.text());
         let mut names = vec![self.name.clone()];
-        for name in own
-            .chain(aliases)
-            .chain(links)
-            .map(|one| scope.fill(one).text)
-        {
+        for name in own.chain(aliases).chain(links).map(|one| scope.fill(one).text) {
             if !name.is_empty() && !names.contains(&name) {
                 names.push(name);
             }
@@ -172,57 +156,32 @@ impl Service {
 
     /// The condition under which it starts after another service; none if it does not wait for that.
     pub(super) fn condition_for(&self, other: &str) -> Option<&str> {
-        let lists = ["depends_on", "links"]
-            .into_iter()
-            .flat_map(|key| self.items(key));
+        let lists = ["depends_on", "links"].into_iter().flat_map(|key| self.items(key));
         let mut listed = lists.filter_map(|(_, node)| node.text()?.split(':').next());
         let mut layers = self.layers.iter();
         let is_awaited = listed.any(|name| name == other)
-            || layers.any(|one| {
-                one.node
-                    .get("depends_on")
-                    .is_some_and(|all| all.get(other).is_some())
-            });
+            || layers.any(|one| one.node.get("depends_on").is_some_and(|all| all.get(other).is_some()));
         let condition = self.find(&["depends_on", other, "condition"]);
-        is_awaited.then(|| {
-            condition
-                .and_then(|(_, node)| node.text())
-                .unwrap_or("service_started")
-        })
+        is_awaited.then(|| condition.and_then(|(_, node)| node.text()).unwrap_or("service_started"))
     }
 
     /// The TCP ports under `ports` or `expose`. Of a range, the first counts.
     pub(super) fn ports(&self, key: &str, scope: &Scope) -> Vec<Port> {
         let ports = self.items(key).filter_map(|(_, node)| {
-            let text = |node: Option<&Node>| {
-                scope
-                    .fill(node.and_then(Node::text).unwrap_or_default())
-                    .text
-            };
+            let text = |node: Option<&Node>| scope.fill(node.and_then(Node::text).unwrap_or_default()).text;
             let [address, published, target, protocol] =
                 ["host_ip", "published", "target", "protocol"].map(|key| text(node.get(key)));
             let short = match node.text() {
                 Some(_) => text(Some(node)),
                 None => format!("{address}:{published}:{target}/{protocol}"),
             };
-            let number = |text: &str| {
-                text.split(['-', '/'])
-                    .next()?
-                    .parse()
-                    .ok()
-                    .filter(|port| *port != 0)
-            };
+            let number = |text: &str| text.split(['-', '/']).next()?.parse().ok().filter(|port| *port != 0);
             let mut parts = short.rsplitn(3, ':');
             Some(Port {
-                target: parts
-                    .next()
-                    .filter(|one| !one.ends_with("/udp"))
-                    .and_then(number)?,
+                target: parts.next().filter(|one| !one.ends_with("/udp")).and_then(number)?,
                 published: parts.next().and_then(number),
                 is_local: parts.next().is_some_and(|address| {
-                    ["127.", "localhost", "[::1]", "::1"]
-                        .iter()
-                        .any(|start| address.starts_with(start))
+                    ["127.", "localhost", "[::1]", "::1"].iter().any(|start| address.starts_with(start))
                 }),
             })
         });
@@ -237,9 +196,7 @@ impl Service {
     /// The templates of its commands and its health check.
     pub(super) fn commands(&self) -> Vec<&str> {
         let paths = [&["command"][..], &["entrypoint"], &["healthcheck", "test"]];
-        let nodes = paths
-            .into_iter()
-            .filter_map(|path| Some(self.find(path)?.1));
+        let nodes = paths.into_iter().filter_map(|path| Some(self.find(path)?.1));
         let words = nodes.flat_map(|node| node.items().iter().map(|word| &**word).chain([node]));
         words.filter_map(Node::text).collect()
     }

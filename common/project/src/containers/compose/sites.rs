@@ -40,20 +40,15 @@ impl Translation<'_> {
         for service in self.running() {
             for site in sites.iter_mut().filter(|site| site.service == service.name) {
                 site.port = site.port.or_else(|| self.likely_port(service));
-                let at = site
-                    .parent
-                    .as_ref()
-                    .map_or_else(String::new, |(parent, path)| {
-                        format!(" at {path} of `{parent}`")
-                    });
-                draft.explain(
-                    &service.cause,
-                    format!("`{}` is public{at}, {reason}", service.name),
-                );
+                let at =
+                    site.parent.as_ref().map_or_else(String::new, |(parent, path)| format!(" at {path} of `{parent}`"));
+                draft.explain(&service.cause, format!("`{}` is public{at}, {reason}", service.name));
             }
         }
         if sites.is_empty() && draft.settings.site_choices.is_empty() && reason != "as requested" {
-            draft.notice("no service is public, so the application has no address: `--public SERVICE:PORT` gives it one");
+            draft.notice(
+                "no service is public, so the application has no address: `--public SERVICE:PORT` gives it one",
+            );
         }
         Ok(sites)
     }
@@ -61,11 +56,15 @@ impl Translation<'_> {
     fn requested_sites(&self) -> Result<Vec<Site>, Unknown> {
         let requested = self.source.compose.public.iter().filter(|one| *one != NONE);
         let sites = requested.map(|text| {
-            let (name, port) = text.split_once(':').map_or((&**text, None), |(name, port)| (name, Some(port.parse().ok())));
+            let (name, port) =
+                text.split_once(':').map_or((&**text, None), |(name, port)| (name, Some(port.parse().ok())));
             let service = self.running().find(|one| one.name == name || one.label() == name);
             let service = service.filter(|_| !matches!(port, Some(None | Some(0)))).ok_or_else(|| {
                 let names: Vec<&str> = self.running().map(|one| &*one.name).collect();
-                Unknown(format!("`--public {text}` is not SERVICE, SERVICE:PORT or {NONE}; the services are {}", names.join(", ")))
+                Unknown(format!(
+                    "`--public {text}` is not SERVICE, SERVICE:PORT or {NONE}; the services are {}",
+                    names.join(", ")
+                ))
             })?;
             Ok(site(service, port.flatten()))
         });
@@ -79,15 +78,14 @@ impl Translation<'_> {
             let running = types.get(&service.label())?;
             let ports = self.known_ports(service);
             // The first translation had no `--public`, so the file must still say so.
-            let is_offered = self.running().count() == 1
-                || self.is_proxied(service)
-                || self.publishes(service, |_| true);
-            let is_public = running.is_public.unwrap_or_else(|| {
-                self.publishes(service, |port| !port.is_local) || self.is_proxied(service)
-            });
-            let port = running.port.filter(|port| {
-                ports.is_empty() || ports.contains(port) || !self.publishes(service, |_| true)
-            });
+            let is_offered =
+                self.running().count() == 1 || self.is_proxied(service) || self.publishes(service, |_| true);
+            let is_public = running
+                .is_public
+                .unwrap_or_else(|| self.publishes(service, |port| !port.is_local) || self.is_proxied(service));
+            let port = running
+                .port
+                .filter(|port| ports.is_empty() || ports.contains(port) || !self.publishes(service, |_| true));
             (is_public && (is_offered || !self.is_shared)).then(|| site(service, port))
         });
         let sites: Vec<Site> = sites.collect();
@@ -101,9 +99,7 @@ impl Translation<'_> {
             let product = service.product(&self.scope);
             Database::plugin_of(&product).is_none()
                 && TOOLS.split_whitespace().all(|tool| tool != product)
-                && self
-                    .running()
-                    .all(|other| other.condition_for(&service.name) != Some(COMPLETED))
+                && self.running().all(|other| other.condition_for(&service.name) != Some(COMPLETED))
         };
         let mut all: Vec<&Service> = self.running().filter(is_application).collect();
         if all.is_empty() && self.running().count() == 1 {
@@ -115,40 +111,24 @@ impl Translation<'_> {
     /// The one service that a file without a catalog's conventions means as its site.
     fn guess_site(&self, draft: &mut Draft) -> Option<Site> {
         let all = self.possible_sites();
-        let has_dependency = |one: &Service| {
-            self.running()
-                .any(|other| one.condition_for(&other.name).is_some())
-        };
+        let has_dependency = |one: &Service| self.running().any(|other| one.condition_for(&other.name).is_some());
         let is_front = |one: &Service| {
             self.is_proxied(one)
-                || self.publishes(one, |port| {
-                    matches!(port.published, Some(80 | 443)) && !port.is_local
-                })
+                || self.publishes(one, |port| matches!(port.published, Some(80 | 443)) && !port.is_local)
         };
         let evidence: [&dyn Fn(&Service) -> bool; 4] = [
             &is_front,
             &|one| self.publishes(one, |port| port.published.is_some() && !port.is_local),
             &|one| self.publishes(one, |port| port.published.is_some() || has_dependency(one)),
-            &|one| {
-                all.len() == 1
-                    && (one.ports("ports", &self.scope).is_empty() || self.publishes(one, |_| true))
-            },
+            &|one| all.len() == 1 && (one.ports("ports", &self.scope).is_empty() || self.publishes(one, |_| true)),
         ];
-        let mut matches = evidence
-            .iter()
-            .map(|has| Vec::from_iter(all.iter().copied().filter(|one| has(one))));
+        let mut matches = evidence.iter().map(|has| Vec::from_iter(all.iter().copied().filter(|one| has(one))));
         let mut candidates = matches.find(|some| !some.is_empty()).unwrap_or_default();
-        let is_needed = |one: &Service| {
-            candidates
-                .iter()
-                .any(|other| other.condition_for(&one.name).is_some())
-        };
+        let is_needed = |one: &Service| candidates.iter().any(|other| other.condition_for(&one.name).is_some());
         let tops = Vec::from_iter(candidates.iter().copied().filter(|site| !is_needed(site)));
         // A search server may publish its port, while the site that needs it is behind a proxy.
         let is_backend = |one: &Service| {
-            let mut users = all
-                .iter()
-                .filter(|other| other.condition_for(&one.name).is_some());
+            let mut users = all.iter().filter(|other| other.condition_for(&one.name).is_some());
             !is_front(one) && users.any(|user| !self.known_ports(user).is_empty())
         };
         match tops[..] {
@@ -157,20 +137,13 @@ impl Translation<'_> {
             _ => {}
         }
         let is_running = self.source.running_types().next().is_some();
-        let choices = if candidates.is_empty() {
-            &all
-        } else {
-            &candidates
-        };
+        let choices = if candidates.is_empty() { &all } else { &candidates };
         if let [first, _, ..] = choices[..]
             && !is_running
         {
             draft.settings.site_choices = choices.iter().map(|one| one.name.clone()).collect();
             let names = draft.settings.site_choices.join(", ");
-            draft.warn(format!(
-                "{}: the file does not say which service is the site: {names}",
-                first.cause
-            ));
+            draft.warn(format!("{}: the file does not say which service is the site: {names}", first.cause));
         }
         None
     }
@@ -178,47 +151,29 @@ impl Translation<'_> {
     /// True if a service publishes such a port for HTTP.
     fn publishes(&self, service: &Service, is_such: impl Fn(&Port) -> bool) -> bool {
         let ports = service.ports("ports", &self.scope);
-        ports
-            .iter()
-            .any(|port| is_http_port(port.target) && is_such(port))
+        ports.iter().any(|port| is_http_port(port.target) && is_such(port))
     }
 
     /// True if labels or variables tell a proxy to send requests to a service.
     fn is_proxied(&self, service: &Service) -> bool {
         let labels = service.pairs(&["labels"]);
-        labels
-            .iter()
-            .any(|(name, _)| name.starts_with("traefik.http.routers") || name.starts_with("caddy"))
+        labels.iter().any(|(name, _)| name.starts_with("traefik.http.routers") || name.starts_with("caddy"))
             || service.environment.contains_key("VIRTUAL_HOST")
     }
 
     /// The ports that the file names for a service, the most likely one for HTTP first.
     fn known_ports(&self, service: &Service) -> Vec<u16> {
         let number = |template: &String| -> Option<u16> {
-            self.scope
-                .fill(template)
-                .text
-                .parse::<u16>()
-                .ok()
-                .filter(|port| *port != 0)
+            self.scope.fill(template).text.parse::<u16>().ok().filter(|port| *port != 0)
         };
         let labels = service.pairs(&["labels"]).into_iter();
         let proxied = labels.filter(|(name, _)| name.ends_with("loadbalancer.server.port"));
-        let sites = self
-            .template
-            .sites
-            .iter()
-            .flatten()
-            .filter(|site| site.service == service.name);
+        let sites = self.template.sites.iter().flatten().filter(|site| site.service == service.name);
         let mut ports: Vec<u16> = sites.filter_map(|site| site.port).collect();
         ports.extend(proxied.filter_map(|(_, port)| number(&port?)));
         ports.extend(service.environment.get("VIRTUAL_PORT").and_then(number));
         for key in ["ports", "expose"] {
-            let mut declared: Vec<u16> = service
-                .ports(key, &self.scope)
-                .iter()
-                .map(|port| port.target)
-                .collect();
+            let mut declared: Vec<u16> = service.ports(key, &self.scope).iter().map(|port| port.target).collect();
             declared.sort_by_key(|port| *port != 80);
             ports.extend(declared.into_iter().filter(|port| is_http_port(*port)));
         }
@@ -234,9 +189,5 @@ impl Translation<'_> {
 }
 
 fn site(service: &Service, port: Option<u16>) -> Site {
-    Site {
-        service: service.name.clone(),
-        port,
-        parent: None,
-    }
+    Site { service: service.name.clone(), port, parent: None }
 }

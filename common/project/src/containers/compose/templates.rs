@@ -30,12 +30,7 @@ pub(super) fn read(
 ) -> Result<Template, Unknown> {
     match source.text(dokploy::FILE) {
         Some(text) => dokploy::read(&text, source, services, scope),
-        None => Ok(coolify::read(
-            &source.text(file).unwrap_or_default(),
-            source,
-            services,
-            scope,
-        )),
+        None => Ok(coolify::read(&source.text(file).unwrap_or_default(), source, services, scope)),
     }
 }
 
@@ -57,17 +52,12 @@ fn owner<'a>(domains: &'a [Domain], host: &str) -> Option<&'a Domain> {
 
 fn sites(domains: &[Domain]) -> Vec<Site> {
     let sites = domains.iter().map(|domain| {
-        let parent = owner(domains, &domain.host)
-            .filter(|owner| owner.service != domain.service && domain.path.len() > 1);
+        let parent =
+            owner(domains, &domain.host).filter(|owner| owner.service != domain.service && domain.path.len() > 1);
         Site {
             service: domain.service.clone(),
             port: domain.port,
-            parent: parent.map(|owner| {
-                (
-                    owner.service.clone(),
-                    domain.path.trim_end_matches('/').to_owned(),
-                )
-            }),
+            parent: parent.map(|owner| (owner.service.clone(), domain.path.trim_end_matches('/').to_owned())),
         }
     });
     let mut sites: Vec<Site> = sites.collect();
@@ -78,11 +68,7 @@ fn sites(domains: &[Domain]) -> Vec<Site> {
 /// The reference to the `url` or the `hostname` of a domain's service, or of the application if that is not public.
 fn address(domain: Option<&Domain>, key: &str, source: &Source<'_>) -> String {
     let name = domain.map(|domain| label(&domain.service)).filter(|name| {
-        let mut requested = source
-            .compose
-            .public
-            .iter()
-            .filter_map(|one| one.split(':').next());
+        let mut requested = source.compose.public.iter().filter_map(|one| one.split(':').next());
         let running = source.compose.existing.and_then(|one| one.types.get(name));
         if source.compose.public.is_empty() {
             running.is_none_or(|one| one.is_public != Some(false))

@@ -12,7 +12,8 @@ pub(crate) const DEVELOPMENT: &str =
 /// Words that mark a file or a stage as meant for production.
 pub(crate) const PRODUCTION: &str = "prod production";
 /// Words in the paths of helper images, samples, templates and texts about Dockerfiles.
-pub(crate) const UNRELATED: &str = "base builder doc dockerignore docs example examples fixtures gitpod j2 local md template templates";
+pub(crate) const UNRELATED: &str =
+    "base builder doc dockerignore docs example examples fixtures gitpod j2 local md template templates";
 
 /// True if a text has one of the words in a list, in any letter case.
 pub(crate) fn has_word(text: &str, list: &str) -> bool {
@@ -36,9 +37,7 @@ pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, Unknown> {
         let is_inside = !path.starts_with('/') && !path.contains("../");
         let found = (is_inside && source.has_anywhere(path)).then(|| vec![path]);
         return found.ok_or_else(|| {
-            Unknown(format!(
-                "the project has no file {path}: give --dockerfile a path relative to its directory"
-            ))
+            Unknown(format!("the project has no file {path}: give --dockerfile a path relative to its directory"))
         });
     }
     let is_needed = source.dockerfile.is_some() && !source.has(FILE);
@@ -48,8 +47,8 @@ pub(crate) fn best<'a>(source: &Source<'a>) -> Result<Vec<&'a str>, Unknown> {
     }
     let rank = |path: &&str| {
         let (stage, is_usual) = (production_stage(source, path), *path == FILE);
-        let is_fit = (is_usual || copies_project(source, path))
-            && !is_for_development(&source.building(path, stage.as_deref()));
+        let is_fit =
+            (is_usual || copies_project(source, path)) && !is_for_development(&source.building(path, stage.as_deref()));
         let is_plain = path.to_lowercase().ends_with("/dockerfile") || has_word(path, "default");
         (is_fit, has_word(path, PRODUCTION), is_usual, is_plain)
     };

@@ -3,29 +3,17 @@
 use common::launch::quoted;
 
 /// Commands that install packages of the system, which builds cannot change.
-const SYSTEM: [&str; 8] = [
-    "apt-get", "apt", "apk", "yum", "dnf", "adduser", "useradd", "addgroup",
-];
+const SYSTEM: [&str; 8] = ["apt-get", "apt", "apk", "yum", "dnf", "adduser", "useradd", "addgroup"];
 /// Commands that clean up after an installation, or manage users that do not exist here.
-const AFTER: [&str; 4] = [
-    "rm -rf /var/lib/apt",
-    "chown",
-    "groupadd",
-    "docker-php-ext-install",
-];
+const AFTER: [&str; 4] = ["rm -rf /var/lib/apt", "chown", "groupadd", "docker-php-ext-install"];
 
 /// A `RUN` command without the parts that change the system, and whether nothing was removed.
 pub(super) fn translate_run(command: &str) -> (Option<String>, bool) {
     // Options for the builder, such as a cache, which builds have anyway.
-    let command = command
-        .split_whitespace()
-        .skip_while(|word| word.starts_with("--"));
+    let command = command.split_whitespace().skip_while(|word| word.starts_with("--"));
     let command = command.collect::<Vec<_>>().join(" ");
     let parts = command.split("&&").flat_map(|part| part.split(';'));
-    let parts: Vec<&str> = parts
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
-        .collect();
+    let parts: Vec<&str> = parts.map(str::trim).filter(|part| !part.is_empty()).collect();
     let is_portable = |part: &&str| {
         let first = part.split_whitespace().next().unwrap_or_default();
         !SYSTEM.contains(&first) && !AFTER.iter().any(|after| part.starts_with(after))
@@ -73,10 +61,7 @@ mod tests {
     fn system_package_commands_are_dropped() {
         let npm = || Some("npm ci".to_owned());
 
-        assert_eq!(
-            translate_run("apt-get update && apt-get install -y x"),
-            (None, false)
-        );
+        assert_eq!(translate_run("apt-get update && apt-get install -y x"), (None, false));
         assert_eq!(translate_run("apk add x && npm ci"), (npm(), false));
         assert_eq!(translate_run("set -e; apt-get install x"), (None, false));
         assert_eq!(shell(r#"["npm", "a b"]"#), "npm 'a b'");
@@ -87,18 +72,9 @@ mod tests {
     fn hardcoded_port_is_replaced_with_the_port_variable() {
         let with = |text, port| with_port(text, port);
 
-        assert_eq!(
-            with("gunicorn -b 0.0.0.0:80 a:b", "80"),
-            ("gunicorn -b 0.0.0.0:$PORT a:b".to_owned(), true)
-        );
-        assert_eq!(
-            with("x -p 8000 --t 80001", "8000"),
-            ("x -p $PORT --t 80001".to_owned(), true)
-        );
+        assert_eq!(with("gunicorn -b 0.0.0.0:80 a:b", "80"), ("gunicorn -b 0.0.0.0:$PORT a:b".to_owned(), true));
+        assert_eq!(with("x -p 8000 --t 80001", "8000"), ("x -p $PORT --t 80001".to_owned(), true));
         assert_eq!(with("a 80", ""), ("a 80".to_owned(), false));
-        assert_eq!(
-            with("node server.js", "80"),
-            ("node server.js".to_owned(), false)
-        );
+        assert_eq!(with("node server.js", "80"), ("node server.js".to_owned(), false));
     }
 }

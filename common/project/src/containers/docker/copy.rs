@@ -6,23 +6,13 @@ use super::layout::Layout;
 use crate::Source;
 use crate::plan::draft::Draft;
 
-pub(super) fn add(
-    rest: &str,
-    layout: &Layout,
-    source: &Source<'_>,
-    draft: &mut Draft,
-    reason: &str,
-) {
+pub(super) fn add(rest: &str, layout: &Layout, source: &Source<'_>, draft: &mut Draft, reason: &str) {
     if rest.starts_with("--from") || rest.starts_with("http") {
-        draft.notice(format!(
-            "{reason}: `{rest}` is not part of the source, and is not carried over"
-        ));
+        draft.notice(format!("{reason}: `{rest}` is not part of the source, and is not carried over"));
         return;
     }
     let list = serde_json::from_str::<Vec<String>>(rest);
-    let words = rest
-        .split_whitespace()
-        .filter(|word| !word.starts_with("--"));
+    let words = rest.split_whitespace().filter(|word| !word.starts_with("--"));
     let words = list.unwrap_or_else(|_| words.map(str::to_owned).collect());
     let Some((to, files)) = words.split_last() else {
         return;
@@ -45,21 +35,10 @@ pub(super) fn add(
         if target_path == source_path {
             continue;
         }
-        let parent = target_path
-            .rsplit_once('/')
-            .map_or("/", |(parent, _)| parent);
+        let parent = target_path.rsplit_once('/').map_or("/", |(parent, _)| parent);
         let command = match is_directory {
-            true => format!(
-                "mkdir -p {0} && cp -r {1}/. {0}",
-                quoted(&target_path),
-                quoted(file)
-            ),
-            false => format!(
-                "mkdir -p {} && cp {} {}",
-                quoted(parent),
-                quoted(file),
-                quoted(&target_path)
-            ),
+            true => format!("mkdir -p {0} && cp -r {1}/. {0}", quoted(&target_path), quoted(file)),
+            false => format!("mkdir -p {} && cp {} {}", quoted(parent), quoted(file), quoted(&target_path)),
         };
         draft.prepare(command, reason);
     }

@@ -49,16 +49,11 @@ pub(super) fn variables(text: &str) -> Vec<(String, String)> {
     let first = text.split_whitespace().next().unwrap_or_default();
     if !first.contains('=') {
         let pair = text.split_once(char::is_whitespace);
-        return pair
-            .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
-            .into_iter()
-            .collect();
+        return pair.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).into_iter().collect();
     }
     let words = common::launch::arguments(&text.replace('%', "%%"), None).unwrap_or_default();
     let pairs = words.iter().filter_map(|word| word.split_once('='));
-    pairs
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect()
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 /// The values that `ARG` and `ENV` have set so far.
@@ -79,10 +74,7 @@ impl Variables {
             expanded.push_str(before);
 
             let reference = Reference::read(after);
-            let value = self
-                .values
-                .get(reference.name)
-                .map_or(reference.default, String::as_str);
+            let value = self.values.get(reference.name).map_or(reference.default, String::as_str);
             self.copied_bytes = self.copied_bytes.saturating_add(value.len());
             if !self.is_past_limit() {
                 expanded.push_str(value);
@@ -108,27 +100,13 @@ struct Reference<'a> {
 
 impl<'a> Reference<'a> {
     fn read(text: &'a str) -> Self {
-        if let Some((inner, rest)) = text
-            .strip_prefix('{')
-            .and_then(|inner| inner.split_once('}'))
-        {
+        if let Some((inner, rest)) = text.strip_prefix('{').and_then(|inner| inner.split_once('}')) {
             let (name, default) = inner.split_once(":-").unwrap_or((inner, ""));
-            return Self {
-                name,
-                default,
-                rest,
-            };
+            return Self { name, default, rest };
         }
-        let end =
-            text.find(|character: char| !character.is_ascii_alphanumeric() && character != '_');
-        let (name, rest) = end
-            .and_then(|end| text.split_at_checked(end))
-            .unwrap_or((text, ""));
-        Self {
-            name,
-            default: "",
-            rest,
-        }
+        let end = text.find(|character: char| !character.is_ascii_alphanumeric() && character != '_');
+        let (name, rest) = end.and_then(|end| text.split_at_checked(end)).unwrap_or((text, ""));
+        Self { name, default: "", rest }
     }
 }
 
@@ -148,29 +126,13 @@ mod tests {
     fn backslash_continues_an_instruction_on_the_next_line() {
         let read = read("# no\nfrom python:3\nRUN a \\\n  # no\n  && b\n\nCMD x");
 
-        let read: Vec<_> = read
-            .iter()
-            .map(|one| (&*one.name, &*one.rest, one.line))
-            .collect();
-        assert_eq!(
-            read,
-            [
-                ("FROM", "python:3", 2),
-                ("RUN", "a && b", 3),
-                ("CMD", "x", 7)
-            ]
-        );
-        let expected = [
-            ("A".to_owned(), "1".to_owned()),
-            ("B".to_owned(), "two words 5%".to_owned()),
-        ];
+        let read: Vec<_> = read.iter().map(|one| (&*one.name, &*one.rest, one.line)).collect();
+        assert_eq!(read, [("FROM", "python:3", 2), ("RUN", "a && b", 3), ("CMD", "x", 7)]);
+        let expected = [("A".to_owned(), "1".to_owned()), ("B".to_owned(), "two words 5%".to_owned())];
         assert_eq!(variables("A=1 B=\"two words 5%\""), expected);
         let mut known = Variables::default();
         known.values.insert("A".to_owned(), "1".to_owned());
         assert_eq!(known.expand("$A/${A}/${B:-2}/$B."), "1/1/2/.");
-        assert_eq!(
-            variables("B two words"),
-            [("B".to_owned(), "two words".to_owned())]
-        );
+        assert_eq!(variables("B two words"), [("B".to_owned(), "two words".to_owned())]);
     }
 }

@@ -19,16 +19,10 @@ pub(super) struct Layout {
 
 impl Layout {
     pub(super) fn of(instructions: &[Instruction], draft: &mut Draft) -> Self {
-        let mut layout = Self {
-            image_root: String::new(),
-            sandbox_root: String::new(),
-            current: "/".to_owned(),
-        };
+        let mut layout = Self { image_root: String::new(), sandbox_root: String::new(), current: "/".to_owned() };
         let mut full_path = None;
         for Instruction { name, rest, .. } in instructions {
-            let mut words = rest
-                .split_whitespace()
-                .filter(|word| !word.starts_with("--"));
+            let mut words = rest.split_whitespace().filter(|word| !word.starts_with("--"));
             if name == "WORKDIR" {
                 layout.change_dir(rest);
             } else if ["COPY", "ADD"].contains(&name.as_str())
@@ -38,25 +32,13 @@ impl Layout {
             }
         }
         let image_root = full_path.unwrap_or_else(|| layout.current.clone());
-        let is_allowed = ALLOWED_ROOTS
-            .iter()
-            .any(|possible| image_root.starts_with(possible));
-        let sandbox_root = if is_allowed {
-            image_root.clone()
-        } else {
-            "/app".to_owned()
-        };
+        let is_allowed = ALLOWED_ROOTS.iter().any(|possible| image_root.starts_with(possible));
+        let sandbox_root = if is_allowed { image_root.clone() } else { "/app".to_owned() };
         if !is_allowed {
-            draft.notice(format!(
-                "{FILE}: the package is in /app here, not in {image_root}"
-            ));
+            draft.notice(format!("{FILE}: the package is in /app here, not in {image_root}"));
         }
         draft.home = Some(sandbox_root.clone());
-        Self {
-            current: image_root.clone(),
-            image_root,
-            sandbox_root,
-        }
+        Self { current: image_root.clone(), image_root, sandbox_root }
     }
 
     /// A path in the image, without a trailing slash.
@@ -65,9 +47,7 @@ impl Layout {
             true => path.to_owned(),
             false => format!("{}/{path}", self.current),
         };
-        let parts = full_path
-            .split('/')
-            .filter(|part| !["", "."].contains(part));
+        let parts = full_path.split('/').filter(|part| !["", "."].contains(part));
         parts.map(|part| format!("/{part}")).collect()
     }
 
@@ -91,13 +71,8 @@ impl Layout {
         let mut rest = text;
         while let Some((before, after)) = rest.split_once(&self.image_root) {
             rewritten.push_str(before);
-            let is_delimited =
-                !before.ends_with(|one| is_part(one) || one == '/') && !after.starts_with(is_part);
-            rewritten.push_str(if is_delimited {
-                &self.sandbox_root
-            } else {
-                &self.image_root
-            });
+            let is_delimited = !before.ends_with(|one| is_part(one) || one == '/') && !after.starts_with(is_part);
+            rewritten.push_str(if is_delimited { &self.sandbox_root } else { &self.image_root });
             rest = after;
         }
         rewritten + rest
@@ -123,16 +98,10 @@ mod tests {
 
     #[test]
     fn only_whole_path_prefixes_are_rewritten() {
-        let layout = Layout {
-            image_root: "/src".to_owned(),
-            sandbox_root: "/app".to_owned(),
-            current: "/src/web".to_owned(),
-        };
+        let layout =
+            Layout { image_root: "/src".to_owned(), sandbox_root: "/app".to_owned(), current: "/src/web".to_owned() };
 
-        assert_eq!(
-            layout.rewrite_paths("/src/a lib/src/b /srcs :/src"),
-            "/app/a lib/src/b /srcs :/app"
-        );
+        assert_eq!(layout.rewrite_paths("/src/a lib/src/b /srcs :/src"), "/app/a lib/src/b /srcs :/app");
         assert_eq!(layout.in_working_dir("x"), "(cd /app/web && x)");
         assert_eq!(layout.resolve("./a/"), "/src/web/a");
     }

@@ -44,16 +44,11 @@ const fn migration(command: &'static str, same: &'static str) -> Option<Migratio
 
 const STREAMLIT: Framework = Framework {
     name: "Streamlit",
-    output: Some(Server(
-        "streamlit run {file} --server.address 0.0.0.0 --server.port $PORT --server.headless true",
-    )),
+    output: Some(Server("streamlit run {file} --server.address 0.0.0.0 --server.port $PORT --server.headless true")),
     variables: &[("STREAMLIT_BROWSER_GATHER_USAGE_STATS", "false")],
     ..DEFAULT
 };
-const NO_OTHER_SERVER: Sign = NoText(
-    r"^(app|main|server)\.py$",
-    r"aiohttp|tornado|http\.server|\bPORT\b",
-);
+const NO_OTHER_SERVER: Sign = NoText(r"^(app|main|server)\.py$", r"aiohttp|tornado|http\.server|\bPORT\b");
 
 /// Version 8 of Prisma has other commands.
 const PRISMA_8: &str = r#""prisma": *"[~^]?([89]|\d\d)\b|"@prisma/orm-"#;

@@ -52,28 +52,21 @@ impl PackageManager {
     pub(super) fn add(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Self {
         let (name, lock, declared) = choose(source, package);
         let is_workspace = source.has("pnpm-workspace.yaml");
-        let text = lock
-            .filter(|file| *file != "bun.lockb")
-            .and_then(|file| source.text(file));
+        let text = lock.filter(|file| *file != "bun.lockb").and_then(|file| source.text(file));
         let implied = implied_version(name, text.as_deref(), is_workspace);
         // Later versions of Yarn would have to change the lock file of the first.
         let is_classic = name == "yarn" && implied == "1" && lock.is_some();
-        let declared = declared.filter(|(version, _)| {
-            !is_classic || source.toolchains.is_some() && version.starts_with("1.")
-        });
+        let declared =
+            declared.filter(|(version, _)| !is_classic || source.toolchains.is_some() && version.starts_with("1."));
         // Node.js brings its own npm.
         let needs_toolchain = name != NPM || declared.is_some();
-        let (version, reason) =
-            declared.unwrap_or_else(|| (implied.to_owned(), lock.unwrap_or(FILE)));
+        let (version, reason) = declared.unwrap_or_else(|| (implied.to_owned(), lock.unwrap_or(FILE)));
         let request = (Some((version.clone(), reason)), reason);
         let has_toolchain = needs_toolchain && toolchain::add(source, draft, name, request);
         if has_toolchain {
             draft.package_manager = name;
         }
-        let scripts = package
-            .get("scripts")
-            .map(Value::to_string)
-            .unwrap_or_default();
+        let scripts = package.get("scripts").map(Value::to_string).unwrap_or_default();
         if name != BUN && pattern!(r#"(:"|&& |; )bunx? "#).is_match(&scripts) {
             toolchain::add(source, draft, BUN, (version_of(source, package, BUN), FILE));
         }
@@ -107,9 +100,7 @@ impl PackageManager {
         match self.npx_package() {
             // Yarn's own way of finding packages works only for programs that it starts.
             Some(package) if package.starts_with("@yarnpkg") => {
-                format!(
-                    "env YARN_NODE_LINKER=node-modules npx --yes --package {package} -- yarn {arguments}"
-                )
+                format!("env YARN_NODE_LINKER=node-modules npx --yes --package {package} -- yarn {arguments}")
             }
             Some(package) => format!("npx --yes {package} {arguments}"),
             None => format!("{} {arguments}", self.name),
@@ -133,9 +124,7 @@ impl PackageManager {
     fn prune_arguments(&self) -> Option<&'static str> {
         match (self.name, self.major()) {
             (NPM, _) => Some("prune --omit=dev --ignore-scripts"),
-            ("yarn", Some('1')) => {
-                Some("install --frozen-lockfile --production --ignore-scripts --prefer-offline")
-            }
+            ("yarn", Some('1')) => Some("install --frozen-lockfile --production --ignore-scripts --prefer-offline"),
             ("yarn", Some('4'..)) => Some("workspaces focus --all --production"),
             // It would remove the packages of the other projects.
             ("pnpm", _) if !self.is_workspace => Some("prune --prod --config.ignore-scripts=true"),
@@ -163,13 +152,7 @@ impl PackageManager {
     }
 
     /// Adds the installation of all packages. With a lock file, they come from the cache until that changes.
-    pub(super) fn add_cached_install(
-        &self,
-        source: &Source<'_>,
-        draft: &mut Draft,
-        package: &Value,
-        reason: &str,
-    ) {
+    pub(super) fn add_cached_install(&self, source: &Source<'_>, draft: &mut Draft, package: &Value, reason: &str) {
         let Some(lock) = self.lock else {
             return self.add_install(draft, reason);
         };
@@ -179,53 +162,30 @@ impl PackageManager {
         // A changed patch does not apply to packages that have its earlier version.
         let mut commands = scripts.iter().filter_map(|name| script(package, name));
         if commands.any(|command| command.contains("patch-package")) {
-            let patches = source
-                .paths
-                .iter()
-                .filter(|path| path.starts_with("patches/"));
+            let patches = source.paths.iter().filter(|path| path.starts_with("patches/"));
             inputs.extend(patches.map(|path| quoted(path)));
         }
-        let install = format!(
-            "cached node_modules {} -- {}",
-            inputs.join(" "),
-            self.install_command()
-        );
+        let install = format!("cached node_modules {} -- {}", inputs.join(" "), self.install_command());
         draft.prepare(install, reason);
 
         // These scripts can read any file of the project. The cached packages already have their earlier effects, on
         // which a script may fail; a new installation then runs all of them.
-        let install_again = format!(
-            "rm -rf node_modules; {}; CACHE_HIT=false",
-            self.install_command()
-        );
+        let install_again = format!("rm -rf node_modules; {}; CACHE_HIT=false", self.install_command());
         for name in scripts {
-            let command = format!(
-                "{WITH_DEV_PACKAGES} {}",
-                self.command(&format!("run {name}"))
-            );
-            draft.arrange(
-                format!("[ \"${{CACHE_HIT:-}}\" != true ] || {command} || {{ {install_again}; }}"),
-                FILE,
-            );
+            let command = format!("{WITH_DEV_PACKAGES} {}", self.command(&format!("run {name}")));
+            draft.arrange(format!("[ \"${{CACHE_HIT:-}}\" != true ] || {command} || {{ {install_again}; }}"), FILE);
         }
     }
 
     fn install_command(&self) -> String {
-        format!(
-            "{WITH_DEV_PACKAGES} {}",
-            self.with_fallback(self.install_arguments())
-        )
+        format!("{WITH_DEV_PACKAGES} {}", self.with_fallback(self.install_arguments()))
     }
 
     /// The names of the project's own scripts that an installation runs.
     fn install_scripts(&self, source: &Source<'_>, package: &Value) -> Vec<&'static str> {
         let turns_off = pattern!(r#"(?m)^\s*(--(install\.)?)?ignore-scripts\s*[= ]\s*"?true"#);
         let settings = [".npmrc", ".yarnrc"].map(|file| source.text(file));
-        if settings
-            .iter()
-            .flatten()
-            .any(|text| turns_off.is_match(text))
-        {
+        if settings.iter().flatten().any(|text| turns_off.is_match(text)) {
             return Vec::new();
         }
 
@@ -236,30 +196,18 @@ impl PackageManager {
             // `run install` includes its hooks.
             skipped.extend(["preinstall", "postinstall"]);
         }
-        INSTALL_SCRIPTS
-            .into_iter()
-            .filter(|name| script(package, name).is_some() && !skipped.contains(name))
-            .collect()
+        INSTALL_SCRIPTS.into_iter().filter(|name| script(package, name).is_some() && !skipped.contains(name)).collect()
     }
 
     /// The command that removes development dependencies, unless the application says not to, as on Heroku.
     pub(super) fn prune(&self) -> Option<String> {
         let command = self.with_fallback(self.prune_arguments()?);
-        Some(format!(
-            "[ \"${{NPM_CONFIG_PRODUCTION:-}}\" = false ] || CI=true {command}"
-        ))
+        Some(format!("[ \"${{NPM_CONFIG_PRODUCTION:-}}\" = false ] || CI=true {command}"))
     }
 }
 
 /// The name of the package manager, its lock file, and its version if the project declares that.
-fn choose(
-    source: &Source<'_>,
-    package: &Value,
-) -> (
-    &'static str,
-    Option<&'static str>,
-    Option<Declared<'static>>,
-) {
+fn choose(source: &Source<'_>, package: &Value) -> (&'static str, Option<&'static str>, Option<Declared<'static>>) {
     let locks = || LOCKS.into_iter().filter(|(file, _)| source.has(file));
     let known = |name: &str| Some(LOCKS.iter().find(|(_, known)| *known == name)?.1);
     let named = package_manager(package).and_then(|(name, version)| Some((known(name)?, version)));
@@ -267,34 +215,16 @@ fn choose(
     let lock = locks().find(|(_, name)| named.is_some_and(|(named, _)| named == *name));
     if source.toolchains.is_none() {
         let is_plain = |version: &&str| {
-            version
-                .chars()
-                .all(|character| character.is_ascii_alphanumeric() || ".-".contains(character))
+            version.chars().all(|character| character.is_ascii_alphanumeric() || ".-".contains(character))
         };
-        let version = lock
-            .and(named)
-            .and_then(|(_, version)| version)
-            .filter(is_plain);
+        let version = lock.and(named).and_then(|(_, version)| version).filter(is_plain);
         let (file, name) = lock.or_else(|| locks().next()).unzip();
-        return (
-            name.unwrap_or(NPM),
-            file,
-            version.map(|version| (version.to_owned(), FILE)),
-        );
+        return (name.unwrap_or(NPM), file, version.map(|version| (version.to_owned(), FILE)));
     }
-    let in_engines = || {
-        ["pnpm", "yarn", BUN]
-            .into_iter()
-            .find(|name| package.pointer(&format!("/engines/{name}")).is_some())
-    };
-    let name = named
-        .map(|(name, _)| name)
-        .or_else(|| Some(locks().next()?.1))
-        .or_else(in_engines)
-        .unwrap_or(NPM);
-    let file = locks()
-        .find(|(_, owner)| *owner == name)
-        .map(|(file, _)| file);
+    let in_engines =
+        || ["pnpm", "yarn", BUN].into_iter().find(|name| package.pointer(&format!("/engines/{name}")).is_some());
+    let name = named.map(|(name, _)| name).or_else(|| Some(locks().next()?.1)).or_else(in_engines).unwrap_or(NPM);
+    let file = locks().find(|(_, owner)| *owner == name).map(|(file, _)| file);
     let declared = named.and_then(|(_, version)| Some((version?.to_owned(), FILE)));
     // A range for npm is a lower limit, and newer versions of the others often cannot read an older lock file.
     let others = || {
@@ -309,8 +239,7 @@ fn package_manager(package: &Value) -> Option<(&str, Option<&str>)> {
     // `pnpm@9.1.0+sha512.…`
     let declared = package.get("packageManager").and_then(Value::as_str);
     let declared = declared.and_then(|text| text.split('+').next()?.split_once('@'));
-    let declared =
-        declared.map(|(name, version)| (name, Some(version).filter(|version| !version.is_empty())));
+    let declared = declared.map(|(name, version)| (name, Some(version).filter(|version| !version.is_empty())));
     declared.or_else(|| dev_engine(package, "packageManager"))
 }
 
@@ -318,29 +247,19 @@ fn package_manager(package: &Value) -> Option<(&str, Option<&str>)> {
 fn version_of(source: &Source<'_>, package: &Value, name: &str) -> Option<Declared<'static>> {
     let files: &[&str] = if name == BUN { &[".bun-version"] } else { &[] };
     let listed = declared::first(source, name, files);
-    let engine = package
-        .pointer(&format!("/engines/{name}"))
-        .and_then(Value::as_str);
+    let engine = package.pointer(&format!("/engines/{name}")).and_then(Value::as_str);
     listed.or_else(|| Some((engine?.to_owned(), FILE)))
 }
 
 /// The major version that reads a lock file.
 fn implied_version(name: &str, lock: Option<&str>, is_workspace: bool) -> &'static str {
-    let format = |key: &str| {
-        lock?
-            .lines()
-            .find_map(|line| line.strip_prefix(key))?
-            .chars()
-            .find(char::is_ascii_digit)
-    };
+    let format = |key: &str| lock?.lines().find_map(|line| line.strip_prefix(key))?.chars().find(char::is_ascii_digit);
     match name {
-        "yarn" if lock.is_some_and(|text| text.contains("\n__metadata:")) => {
-            match format("  version:") {
-                Some('4') => "2",
-                Some('5' | '6') => "3",
-                _ => "4",
-            }
-        }
+        "yarn" if lock.is_some_and(|text| text.contains("\n__metadata:")) => match format("  version:") {
+            Some('4') => "2",
+            Some('5' | '6') => "3",
+            _ => "4",
+        },
         "pnpm" => match format("lockfileVersion:") {
             None if lock.is_none() => ANY,
             Some('5') => "7",

@@ -14,11 +14,8 @@ use crate::pattern::{capture, pattern};
 use crate::plan::draft::{Draft, Language};
 use crate::plan::rules::Rule;
 
-pub(super) const VERSION: VersionSource = VersionSource {
-    plugin: runtime::NODE,
-    files: &[".nvmrc", ".node-version"],
-    numbers: 1,
-};
+pub(super) const VERSION: VersionSource =
+    VersionSource { plugin: runtime::NODE, files: &[".nvmrc", ".node-version"], numbers: 1 };
 /// The lock files that repeat the `engines` of their packages.
 const LOCKS: [&str; 3] = ["package-lock.json", "npm-shrinkwrap.json", "pnpm-lock.yaml"];
 /// More minor releases than any series has had.
@@ -33,11 +30,7 @@ pub(super) fn language(source: &Source<'_>, draft: &mut Draft, package: &Value) 
 }
 
 /// Adds the toolchain of Node.js, and returns its runtime. None if the nodes' program is to be used.
-pub(super) fn toolchain(
-    source: &Source<'_>,
-    draft: &mut Draft,
-    package: &Value,
-) -> Option<Language> {
+pub(super) fn toolchain(source: &Source<'_>, draft: &mut Draft, package: &Value) -> Option<Language> {
     source.toolchains?;
     let development = dev_engine(package, "runtime").filter(|(name, _)| *name == "node");
     let own = [
@@ -48,14 +41,10 @@ pub(super) fn toolchain(
     let mut all = VERSION.declared(source, own.into_iter().flatten());
     if let Some(engine) = text_at(package, "/engines/node")
         && source.follows(Rule::EnginesFirst)
-        && all
-            .first()
-            .is_some_and(|(text, _)| contradicts(text, &engine.0))
+        && all.first().is_some_and(|(text, _)| contradicts(text, &engine.0))
     {
         let (text, file) = all.remove(0);
-        draft.notice(format!(
-            "{file} names Node.js {text}, which `engines` in {FILE} excludes, so it is left out"
-        ));
+        draft.notice(format!("{file} names Node.js {text}, which `engines` in {FILE} excludes, so it is left out"));
     }
     let declared = all.into_iter().next();
     let wanted = declared.as_ref().and_then(|(text, _)| normalize(text));
@@ -67,19 +56,14 @@ pub(super) fn toolchain(
 fn contradicts(version: &str, allowed: &str) -> bool {
     let major = |pattern, text| capture(pattern, text)?.parse::<u32>().ok();
     let lowest = major(pattern!(r"^\s*>= *(\d+)[^|]*$"), allowed);
-    major(pattern!(r"^v?(\d+)[\d.]*$"), version)
-        .zip(lowest)
-        .is_some_and(|(major, lowest)| major < lowest)
+    major(pattern!(r"^v?(\d+)[\d.]*$"), version).zip(lowest).is_some_and(|(major, lowest)| major < lowest)
 }
 
 /// The name and the version of the first entry of a kind under `devEngines`.
 pub(super) fn dev_engine<'a>(package: &'a Value, kind: &str) -> Option<(&'a str, Option<&'a str>)> {
     let entry = package.get("devEngines")?.get(kind)?;
     let entry = entry.get(0).unwrap_or(entry);
-    Some((
-        entry.get("name")?.as_str()?,
-        entry.get("version").and_then(Value::as_str),
-    ))
+    Some((entry.get("name")?.as_str()?, entry.get("version").and_then(Value::as_str)))
 }
 
 fn text_at(package: &Value, pointer: &str) -> Option<Declared<'static>> {
@@ -88,42 +72,19 @@ fn text_at(package: &Value, pointer: &str) -> Option<Declared<'static>> {
 
 /// The long-term releases that both the project and its packages accept. None if that excludes nothing, or everything.
 fn narrow(source: &Source<'_>, wanted: &str) -> Option<Declared<'static>> {
-    let (text, file) = LOCKS
-        .into_iter()
-        .find_map(|file| Some((source.text(file)?, file)))?;
-    let engines = pattern!(r#"engines"?:\s*\{[^}]*?\bnode"?:\s*['"]?([^'"},\n]*\d[^'"},\n]*)"#)
-        .captures_iter(&text);
-    let ranges: BTreeSet<&str> = engines
-        .filter_map(|found| Some(found.get(1)?.as_str()))
-        .collect();
+    let (text, file) = LOCKS.into_iter().find_map(|file| Some((source.text(file)?, file)))?;
+    let engines = pattern!(r#"engines"?:\s*\{[^}]*?\bnode"?:\s*['"]?([^'"},\n]*\d[^'"},\n]*)"#).captures_iter(&text);
+    let ranges: BTreeSet<&str> = engines.filter_map(|found| Some(found.get(1)?.as_str())).collect();
     let node = Tool::of_runtime(runtime::NODE)?;
     // The first minor release from which on a series fits, for each series.
     let fitting = |ranges: &[&str]| -> Vec<(u32, u32)> {
-        let fits = |major, minor| {
-            ranges
-                .iter()
-                .all(|range| node.allows(range, &[major, minor, u32::MAX]))
-        };
-        let majors = node
-            .support
-            .iter()
-            .flat_map(|(series, ..)| range::numbers(series));
-        let first = |major| {
-            Some((
-                major,
-                (0..=MINOR_MAX)
-                    .rev()
-                    .take_while(|minor| fits(major, *minor))
-                    .last()?,
-            ))
-        };
+        let fits = |major, minor| ranges.iter().all(|range| node.allows(range, &[major, minor, u32::MAX]));
+        let majors = node.support.iter().flat_map(|(series, ..)| range::numbers(series));
+        let first = |major| Some((major, (0..=MINOR_MAX).rev().take_while(|minor| fits(major, *minor)).last()?));
         majors.filter_map(first).collect()
     };
     let all: Vec<&str> = ranges.into_iter().chain([wanted]).collect();
     let narrowed = fitting(&all);
-    let parts: Vec<String> = narrowed
-        .iter()
-        .map(|(major, minor)| format!("^{major}.{minor}"))
-        .collect();
+    let parts: Vec<String> = narrowed.iter().map(|(major, minor)| format!("^{major}.{minor}")).collect();
     (!narrowed.is_empty() && narrowed != fitting(&[wanted])).then(|| (parts.join(" || "), file))
 }

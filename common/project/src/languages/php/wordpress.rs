@@ -16,29 +16,21 @@ const SETTINGS: &str = r#"<?php foreach (["HOST", "NAME", "USER", "PASSWORD"] as
 
 /// Adds nothing if the project has its own settings.
 pub(super) fn add(source: &Source<'_>, draft: &mut Draft) {
-    let is_ignored = source.text(".gitignore").is_some_and(|text| {
-        text.lines()
-            .any(|line| line.trim().trim_start_matches('/') == FILE)
-    });
+    let is_ignored = source
+        .text(".gitignore")
+        .is_some_and(|text| text.lines().any(|line| line.trim().trim_start_matches('/') == FILE));
     if !source.has(SAMPLE) || (source.has(FILE) && !is_ignored) {
         return;
     }
-    let named = draft
-        .databases
-        .iter()
-        .position(|database| database.plugin == MYSQL);
-    let mut database = named.map_or_else(
-        || Database::new("db", MYSQL, SAMPLE),
-        |index| draft.databases.remove(index),
-    );
+    let named = draft.databases.iter().position(|database| database.plugin == MYSQL);
+    let mut database = named.map_or_else(|| Database::new("db", MYSQL, SAMPLE), |index| draft.databases.remove(index));
     database.is_used = true;
     database.set_parts("WORDPRESS_DB_", &["NAME", "USER", "PASSWORD"]);
     database.set("WORDPRESS_DB_HOST", "{hostname}:{port}");
     draft.databases.insert(0, database);
     for process in &mut draft.processes {
-        let write = format!(
-            "[ -z \"${{WORDPRESS_DB_HOST:-}}\" ] || [ -e wp-config.php ] || echo '{SETTINGS}' > wp-config.php"
-        );
+        let write =
+            format!("[ -z \"${{WORDPRESS_DB_HOST:-}}\" ] || [ -e wp-config.php ] || echo '{SETTINGS}' > wp-config.php");
         process.startup(write, SAMPLE);
     }
     draft.notice("themes and plugins that WordPress installs are lost at the next deployment, unless you run `pm keep APP wp-content/themes wp-content/plugins`");

@@ -36,11 +36,7 @@ enum Application {
 impl WebServer {
     /// A server that the project has itself, so that it needs no further package.
     fn own(command: String, file: &str) -> Self {
-        Self {
-            command,
-            package: "",
-            reason: file.to_owned(),
-        }
+        Self { command, package: "", reason: file.to_owned() }
     }
 }
 
@@ -52,9 +48,8 @@ pub(crate) fn find(source: &Source<'_>) -> Option<WebServer> {
     }
     let packages = Dependencies::python(source);
     let used = frameworks::find(source, runtime::PYTHON, &packages);
-    let application = find_application(source).map(|(file, application)| {
-        launcher(source, file).unwrap_or_else(|| serve(source, file, &application))
-    });
+    let application = find_application(source)
+        .map(|(file, application)| launcher(source, file).unwrap_or_else(|| serve(source, file, &application)));
     application.or_else(|| {
         if source.follows(Rule::Frameworks)
             && let Some((command, file)) = frameworks::server(&used)
@@ -96,22 +91,15 @@ pub(super) fn django(source: &Source<'_>) -> Option<WebServer> {
     let files = source.paths.iter().filter_map(|path| {
         let found = pattern!(r"^(|\w+/)[^/.]+/wsgi\.py$").captures(path)?;
         let top = found.get(1)?.as_str();
-        let is_project = source.has(&format!("{top}manage.py"))
-            && (top.is_empty() || source.follows(Rule::Frameworks));
+        let is_project = source.has(&format!("{top}manage.py")) && (top.is_empty() || source.follows(Rule::Frameworks));
         is_project.then_some((path, top))
     });
     let managed = managed_wsgi(source);
     let preferred = managed.iter().map(|path| (path, ""));
-    let (path, top) = preferred
-        .chain(files)
-        .min_by_key(|(_, top)| !top.is_empty())?;
+    let (path, top) = preferred.chain(files).min_by_key(|(_, top)| !top.is_empty())?;
     let module = path.strip_prefix(top)?.strip_suffix(".py")?;
     let target = quoted(&module.replace('/', "."));
-    let option = if top.is_empty() {
-        String::new()
-    } else {
-        format!("--pythonpath {top} ")
-    };
+    let option = if top.is_empty() { String::new() } else { format!("--pythonpath {top} ") };
     Some(WebServer {
         command: gunicorn(source, &format!("{option}{target}")),
         package: "gunicorn",
@@ -145,23 +133,14 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
     // Such a script starts the application itself.
     let has_own_server = script
         .and_then(|file| source.text(file))
-        .is_some_and(|text| {
-            ["PORT", "__main__", ".run("]
-                .iter()
-                .any(|sign| text.contains(sign))
-        });
+        .is_some_and(|text| ["PORT", "__main__", ".run("].iter().any(|sign| text.contains(sign)));
     let accepts_rare = source.follows(Rule::OwnStart);
     let rare = accepts_rare.then_some(&"web.py");
     let modules = MODULES.iter().chain(&["__init__.py"]).chain(rare);
     let nested = modules.flat_map(|module| {
         source.paths.iter().filter(move |path| {
-            let inner = path
-                .strip_prefix("src/")
-                .filter(|inner| inner.contains('/'))
-                .unwrap_or(path);
-            inner
-                .split_once('/')
-                .is_some_and(|(package, file)| file == *module && !NOT_SERVED.contains(&package))
+            let inner = path.strip_prefix("src/").filter(|inner| inner.contains('/')).unwrap_or(path);
+            inner.split_once('/').is_some_and(|(package, file)| file == *module && !NOT_SERVED.contains(&package))
         })
     });
     let mut files = MODULES.to_vec();
@@ -189,16 +168,8 @@ fn find_application<'a>(source: &Source<'a>) -> Option<(&'a str, Application)> {
 }
 
 fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServer {
-    let inner = if source.has("src/__init__.py") {
-        None
-    } else {
-        file.strip_prefix("src/")
-    };
-    let module = inner
-        .unwrap_or(file)
-        .trim_end_matches(".py")
-        .trim_end_matches("/__init__")
-        .replace('/', ".");
+    let inner = if source.has("src/__init__.py") { None } else { file.strip_prefix("src/") };
+    let module = inner.unwrap_or(file).trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".");
     let target = |name: &str| quoted(&format!("{module}:{name}"));
     let uvicorn = |name: &str, option: &str| {
         let directory = inner.map_or("", |_| " --app-dir src");
@@ -210,26 +181,17 @@ fn serve(source: &Source<'_>, file: &str, application: &Application) -> WebServe
         Application::AsgiFactory => uvicorn("create_app", " --factory"),
         Application::Wsgi(name) => {
             let directory = inner.map_or("", |_| "--pythonpath src ");
-            (
-                "gunicorn",
-                gunicorn(source, &format!("{directory}{}", target(name))),
-            )
+            ("gunicorn", gunicorn(source, &format!("{directory}{}", target(name))))
         }
     };
-    WebServer {
-        command,
-        package,
-        reason: file.to_owned(),
-    }
+    WebServer { command, package, reason: file.to_owned() }
 }
 
 /// The application in a file. With the project's `packages`, it may come from a factory in another file.
 fn application(file: &str, text: &str, packages: Option<&Dependencies>) -> Option<Application> {
     let has = |name| packages.is_some_and(|all| all.has(name));
     let is_asynchronous = file.ends_with("asgi.py")
-        || ["FastAPI(", "Starlette("]
-            .iter()
-            .any(|class| text.contains(class))
+        || ["FastAPI(", "Starlette("].iter().any(|class| text.contains(class))
         || (has("fastapi") && !has("flask") && !file.ends_with("wsgi.py"));
     let named = |name: &str| match name.to_owned() {
         name if is_asynchronous => Application::Asgi(name),
@@ -248,16 +210,10 @@ fn application(file: &str, text: &str, packages: Option<&Dependencies>) -> Optio
             || (*name == "app" && (is_entry || (has_framework && called.is_some_and(|name| name == "create_app" || (packages.is_some() && pattern!(r"^(create|make|get|build)_app").is_match(name))))))
     });
     let defines = |function: &str| text.lines().any(|line| line.starts_with(function));
-    let imported = text
-        .lines()
-        .filter(|line| is_entry && line.starts_with("from "));
+    let imported = text.lines().filter(|line| is_entry && line.starts_with("from "));
     let mut imported = imported
         .filter_map(|line| line.split('#').next()?.split_once(" import "))
-        .flat_map(|(_, names)| {
-            names
-                .split(',')
-                .filter_map(|name| name.split_whitespace().last())
-        });
+        .flat_map(|(_, names)| names.split(',').filter_map(|name| name.split_whitespace().last()));
     if let Some((name, _)) = created {
         Some(named(name))
     } else if defines("def application(") {
@@ -285,9 +241,7 @@ fn has_factory(text: &str, name: &str) -> bool {
 fn assignment(line: &str) -> Option<(&str, &str)> {
     let (target, value) = line.split_once('=')?;
     let name = target.split(':').next()?.trim_end();
-    let is_name = !name.is_empty()
-        && name
-            .chars()
-            .all(|character| character.is_ascii_alphanumeric() || character == '_');
+    let is_name =
+        !name.is_empty() && name.chars().all(|character| character.is_ascii_alphanumeric() || character == '_');
     is_name.then_some((name, value.trim_start()))
 }

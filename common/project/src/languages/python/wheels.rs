@@ -47,24 +47,18 @@ const LIMITS: [(&str, [u32; 2], &str, &str); 5] = [
 /// The option of pip that holds back packages for which a requirements file has no version; empty if none needs that.
 pub(super) fn constraints(source: &Source<'_>, file: &str) -> String {
     let packages = Dependencies::python(source);
-    let texts = included(source, file)
-        .into_iter()
-        .filter_map(|file| source.text(&file));
+    let texts = included(source, file).into_iter().filter_map(|file| source.text(&file));
     let text = texts.collect::<Vec<_>>().join("\n");
     let limits = LIMITS.iter().filter(|(name, first, other, _)| {
         // The last release of passlib is from 2020.
         let is_old = |package: &Dependency| {
-            *name == "passlib"
-                || (!package.version.is_empty() && package.version.as_slice() < first.as_slice())
+            *name == "passlib" || (!package.version.is_empty() && package.version.as_slice() < first.as_slice())
         };
-        packages.get(name).is_some_and(is_old)
-            && !compile(&format!(r"(?mi)^{other}\S*? *[<>=~!@]")).is_match(&text)
+        packages.get(name).is_some_and(is_old) && !compile(&format!(r"(?mi)^{other}\S*? *[<>=~!@]")).is_match(&text)
     });
     let mut limits: Vec<_> = limits.collect();
     limits.dedup_by_key(|(.., other, _)| *other);
-    let options = limits
-        .iter()
-        .map(|(.., other, limit)| format!(" -c <(echo \"{other}<{limit}\")"));
+    let options = limits.iter().map(|(.., other, limit)| format!(" -c <(echo \"{other}<{limit}\")"));
     options.collect::<Vec<_>>().concat()
 }
 
@@ -79,13 +73,9 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
         }
     }
     let limits = FIRST_RELEASES.iter().filter_map(|(name, releases)| {
-        let package = packages
-            .get(name)
-            .filter(|package| !package.version.is_empty())?;
+        let package = packages.get(name).filter(|package| !package.version.is_empty())?;
         let version = [package.version.as_slice(), &[0; 2]].concat();
-        let (minor, _) = (OLDEST..)
-            .zip(releases)
-            .find(|(_, first)| version.as_slice() < first.as_slice())?;
+        let (minor, _) = (OLDEST..).zip(releases).find(|(_, first)| version.as_slice() < first.as_slice())?;
         Some((minor, &package.file))
     });
     let Some((limit, file)) = limits.min() else {
@@ -95,31 +85,20 @@ pub(super) fn fit(source: &Source<'_>, packages: &Dependencies, draft: &mut Draf
         Tool::of_runtime(runtime::PYTHON).and_then(|tool| Some((tool, draft.tools.get(tool.name)?)))
     {
         // Only a range is narrowed, and a running application keeps its version.
-        let is_open = [u32::MAX, limit]
-            .iter()
-            .all(|minor| tool.allows(&added.wanted, &[3, *minor, u32::MAX]));
-        if is_open
-            && source
-                .toolchains
-                .is_some_and(|known| known.current.is_empty())
-        {
+        let is_open = [u32::MAX, limit].iter().all(|minor| tool.allows(&added.wanted, &[3, *minor, u32::MAX]));
+        if is_open && source.toolchains.is_some_and(|known| known.current.is_empty()) {
             let declared = Some((format!("3.{limit}"), file.as_str()));
             toolchain::add(source, draft, tool.name, (declared, file));
         }
         return;
     }
-    let installed = source
-        .runtimes
-        .iter()
-        .filter(|offered| offered.plugin == runtime::PYTHON);
+    let installed = source.runtimes.iter().filter(|offered| offered.plugin == runtime::PYTHON);
     let minors = installed.filter_map(|python| {
         let rest = python.version.strip_prefix("3.")?;
         rest.split('.').next()?.parse::<u32>().ok()
     });
     // The newest that fits, or else the nearest.
-    let best = minors
-        .filter(|minor| *minor >= OLDEST)
-        .min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
+    let best = minors.filter(|minor| *minor >= OLDEST).min_by_key(|minor| (*minor > limit, minor.abs_diff(limit)));
     let is_open = |language: &Language| language.version == runtime::LATEST;
     if let Some(minor) = best
         && draft.language.as_ref().is_some_and(is_open)

@@ -15,30 +15,14 @@ pub(crate) type Declared<'a> = (String, &'a str);
 /// The file with the exact versions that `mise` has installed.
 const MISE_LOCK: &str = "mise.lock";
 /// Files with a line for each tool.
-const SHARED_FILES: [&str; 6] = [
-    ".tool-versions",
-    "mise.toml",
-    ".mise.toml",
-    ".config/mise.toml",
-    "mise/config.toml",
-    ".sdkmanrc",
-];
+const SHARED_FILES: [&str; 6] =
+    [".tool-versions", "mise.toml", ".mise.toml", ".config/mise.toml", "mise/config.toml", ".sdkmanrc"];
 /// Other names of tools in those files.
-const ALIASES: [(&str, &str); 4] = [
-    ("node", "nodejs"),
-    ("go", "golang"),
-    ("dotnet", "dotnet-core"),
-    ("hugo", "hugo-extended"),
-];
+const ALIASES: [(&str, &str); 4] =
+    [("node", "nodejs"), ("go", "golang"), ("dotnet", "dotnet-core"), ("hugo", "hugo-extended")];
 /// The names of Node.js's long-term releases, as in `lts/iron`.
-const CODE_NAMES: [(&str, &str); 6] = [
-    ("fermium", "14"),
-    ("gallium", "16"),
-    ("hydrogen", "18"),
-    ("iron", "20"),
-    ("jod", "22"),
-    ("krypton", "24"),
-];
+const CODE_NAMES: [(&str, &str); 6] =
+    [("fermium", "14"), ("gallium", "16"), ("hydrogen", "18"), ("iron", "20"), ("jod", "22"), ("krypton", "24")];
 
 /// The versions in files that contain nothing else.
 pub(super) fn in_own_files<'a>(source: &Source<'_>, files: &[&'a str]) -> Vec<Declared<'a>> {
@@ -53,13 +37,9 @@ pub(super) fn in_own_files<'a>(source: &Source<'_>, files: &[&'a str]) -> Vec<De
 
 /// The versions of a tool in the files that all tools share.
 pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'static>> {
-    let alias = ALIASES
-        .iter()
-        .find(|(name, _)| *name == tool)
-        .map(|(_, alias)| *alias);
+    let alias = ALIASES.iter().find(|(name, _)| *name == tool).map(|(_, alias)| *alias);
     let lock = source.toolchains.and_then(|_| source.text(MISE_LOCK));
-    let locked =
-        lock.and_then(|text| Some((toml_text(&text, &["tools", tool, "version"])?, MISE_LOCK)));
+    let locked = lock.and_then(|text| Some((toml_text(&text, &["tools", tool, "version"])?, MISE_LOCK)));
     let listed = SHARED_FILES.into_iter().filter_map(|file| {
         let text = (source.read)(file)?;
         let in_table = |name| toml_text(&text, &["tools", name, "version"]);
@@ -76,11 +56,7 @@ pub(super) fn in_shared_files(source: &Source<'_>, tool: &str) -> Vec<Declared<'
 }
 
 /// The first version that a variable, a tool's own files or the shared ones declare.
-pub(crate) fn first<'a>(
-    source: &Source<'_>,
-    tool: &str,
-    files: &[&'a str],
-) -> Option<Declared<'a>> {
+pub(crate) fn first<'a>(source: &Source<'_>, tool: &str, files: &[&'a str]) -> Option<Declared<'a>> {
     in_variables(source, tool)
         .into_iter()
         .chain(in_own_files(source, files))
@@ -91,14 +67,8 @@ pub(crate) fn first<'a>(
 /// Names a version that only the rules for new applications would read.
 pub(super) fn warn_if_ignored(source: &Source<'_>, tool: &str, files: &[&str], draft: &mut Draft) {
     let existing = Some(&crate::Existing::default());
-    if let Some((version, file)) = first(
-        &Source {
-            existing,
-            ..*source
-        },
-        tool,
-        files,
-    ) && first(source, tool, files).is_none_or(|(used, _)| used != version)
+    if let Some((version, file)) = first(&Source { existing, ..*source }, tool, files)
+        && first(source, tool, files).is_none_or(|(used, _)| used != version)
         && in_setting(source, tool).is_none()
     {
         draft.warn(format!("{file}: {tool} {version:.40} is ignored, because the application keeps the rules of its first deployment: `pm env set APP {VERSIONS}={tool}@VERSION` chooses a version"));
@@ -108,25 +78,18 @@ pub(super) fn warn_if_ignored(source: &Source<'_>, tool: &str, files: &[&str], d
 /// `nodejs 20.1.0` of `asdf`; `node = "20"`, `node = ["20", "18"]` or `node = { version = "20" }` of `mise`.
 fn name_and_version(line: &str) -> Option<(&str, &str)> {
     let line = line.split('#').next().unwrap_or_default();
-    let words =
-        line.split(|character: char| character.is_whitespace() || "=[]{},\"'".contains(character));
+    let words = line.split(|character: char| character.is_whitespace() || "=[]{},\"'".contains(character));
     let mut words = words.filter(|word| !["", "version"].contains(word));
     words.next().zip(words.next())
 }
 
 /// The request for a declared version, without the names of vendors and builds. None if it names no release.
 pub(crate) fn normalize(declared: &str) -> Option<String> {
-    let text = declared
-        .trim()
-        .to_ascii_lowercase()
-        .replace(['"', '\''], " ");
+    let text = declared.trim().to_ascii_lowercase().replace(['"', '\''], " ");
     if super::is_any(&text) && !text.starts_with('>') {
         return Some(ANY.to_owned());
     }
-    if let Some((_, series)) = CODE_NAMES
-        .iter()
-        .find(|(name, _)| text.strip_prefix("lts/") == Some(name))
-    {
+    if let Some((_, series)) = CODE_NAMES.iter().find(|(name, _)| text.strip_prefix("lts/") == Some(name)) {
         return Some((*series).to_owned());
     }
     // A Gemfile may continue with options, such as `patchlevel: "20"`.
@@ -143,11 +106,8 @@ pub(crate) fn normalize(declared: &str) -> Option<String> {
 /// The version that the application's setting has for a tool.
 pub(super) fn in_setting(source: &Source<'_>, tool: &str) -> Option<Declared<'static>> {
     let setting = source.existing?.variables.get(VERSIONS)?.to_lowercase();
-    let mut entries = setting
-        .split(',')
-        .filter_map(|entry| entry.trim().split_once([' ', '@', '=']));
-    let (_, version) =
-        entries.find(|(name, _)| name.trim_end_matches("js").trim_end_matches('.') == tool)?;
+    let mut entries = setting.split(',').filter_map(|entry| entry.trim().split_once([' ', '@', '=']));
+    let (_, version) = entries.find(|(name, _)| name.trim_end_matches("js").trim_end_matches('.') == tool)?;
     Some((version.trim().to_owned(), VERSIONS))
 }
 

@@ -8,9 +8,7 @@ use crate::Source;
 use crate::plan::draft::{Draft, DraftTool};
 
 /// The languages that a project gets besides its own, if a file of `asdf` or `mise` names them.
-const OTHER_LANGUAGES: [&str; 8] = [
-    "python", "node", "ruby", "go", "java", "rust", "deno", "bun",
-];
+const OTHER_LANGUAGES: [&str; 8] = ["python", "node", "ruby", "go", "java", "rust", "deno", "bun"];
 
 /// The facts about an application whose tools come from toolchains.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,9 +45,7 @@ pub(crate) fn add(
             && !used.is_installed
             && (used.wanted == wanted || tool.allows(&wanted, &range::numbers(&used.version)))
     });
-    let is_suitable = |now| {
-        installed(source, tool, &wanted).is_some_and(|version| !tool.has_ended(&version, now))
-    };
+    let is_suitable = |now| installed(source, tool, &wanted).is_some_and(|version| !tool.has_ended(&version, now));
     if current.is_none() && toolchains.prefers_installed_at.is_some_and(is_suitable) {
         return false;
     }
@@ -58,27 +54,16 @@ pub(crate) fn add(
         |used| format!("{used}, as in the current release"),
     );
     let reason = reason.to_owned();
-    draft.tools.insert(
-        tool.name,
-        DraftTool {
-            wanted,
-            reason,
-            summary,
-        },
-    );
+    draft.tools.insert(tool.name, DraftTool { wanted, reason, summary });
     true
 }
 
 /// Adds the other languages that the project's list of tools names.
 pub(crate) fn add_other_languages(source: &Source<'_>, draft: &mut Draft) {
-    let own = draft
-        .language
-        .as_ref()
-        .and_then(|language| Tool::of_runtime(language.plugin));
+    let own = draft.language.as_ref().and_then(|language| Tool::of_runtime(language.plugin));
     for name in OTHER_LANGUAGES {
-        let is_new = !draft.tools.contains_key(name)
-            && own.is_none_or(|tool| tool.name != name)
-            && !draft.prepare.is_empty();
+        let is_new =
+            !draft.tools.contains_key(name) && own.is_none_or(|tool| tool.name != name) && !draft.prepare.is_empty();
         if is_new && let Some(declared) = in_shared_files(source, name).into_iter().next() {
             add(source, draft, name, (Some(declared), ""));
         }
@@ -87,28 +72,18 @@ pub(crate) fn add_other_languages(source: &Source<'_>, draft: &mut Draft) {
 
 /// The newest version on the nodes that a request allows.
 fn installed(source: &Source<'_>, tool: &Tool, wanted: &str) -> Option<Vec<u32>> {
-    let offered = source
-        .runtimes
-        .iter()
-        .filter(|runtime| Some(&*runtime.plugin) == tool.runtime);
+    let offered = source.runtimes.iter().filter(|runtime| Some(&*runtime.plugin) == tool.runtime);
     let versions = offered.filter_map(|runtime| range::release(&runtime.version));
-    versions
-        .filter(|version| version.len() > tool.series_length && tool.allows(wanted, version))
-        .max()
+    versions.filter(|version| version.len() > tool.series_length && tool.allows(wanted, version)).max()
 }
 
 /// The line of the plan for a tool that the build will fetch. Without its `available` versions, that is the request.
 fn describe(tool: &Tool, wanted: &str, available: &[(String, Vec<Vec<u32>>)]) -> String {
     let title = tool.title;
     let available = available.iter().find(|(name, _)| name == tool.name);
-    let chosen = available
-        .and_then(|(_, versions)| tool.choose(&ToolSpec::new(tool.name, wanted), versions));
+    let chosen = available.and_then(|(_, versions)| tool.choose(&ToolSpec::new(tool.name, wanted), versions));
     let Some(chosen) = chosen else {
-        return if wanted == ANY {
-            format!("the current {title}")
-        } else {
-            format!("{title} `{wanted}`")
-        };
+        return if wanted == ANY { format!("the current {title}") } else { format!("{title} `{wanted}`") };
     };
     let version = range::dotted(chosen);
     if wanted == ANY {

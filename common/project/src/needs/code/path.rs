@@ -16,8 +16,7 @@ impl Code {
 
     fn evaluate(&self, file: &File, text: &str, depth: u32) -> Option<Vec<String>> {
         // Only the default of a variable is known, and only the path of a URL matters.
-        let noise =
-            pattern!(r#"['"][A-Z][A-Z_]{3,}['"]|sqlite(\+\w+)?:/{0,3}|file:|\bprocess\.env\.\w+"#);
+        let noise = pattern!(r#"['"][A-Z][A-Z_]{3,}['"]|sqlite(\+\w+)?:/{0,3}|file:|\bprocess\.env\.\w+"#);
         let text = noise.replace_all(text.split(" #").next()?, "");
         let text = pattern!(r"\$?\{([^{}]*)\}").replace_all(&text, "$1");
         let own = || file.path.split('/').map(str::to_owned).collect::<Vec<_>>();
@@ -37,28 +36,20 @@ impl Code {
         } else {
             ("", Vec::new())
         };
-        let counted = capture(pattern!(r"\) *- *(\d)"), &text)
-            .or_else(|| capture(pattern!(r"\.parents\[(\d)\]"), &text));
+        let counted =
+            capture(pattern!(r"\) *- *(\d)"), &text).or_else(|| capture(pattern!(r"\.parents\[(\d)\]"), &text));
         let counted = counted.and_then(|number| number.parse().ok()).unwrap_or(0);
-        for _ in 0..pattern!(r"\bdirname\(|\.parents?\b|\bpardir\b")
-            .find_iter(&text)
-            .count()
-            .saturating_add(counted)
-        {
+        for _ in 0..pattern!(r"\bdirname\(|\.parents?\b|\bpardir\b").find_iter(&text).count().saturating_add(counted) {
             names.pop()?;
         }
         // The quotes may be around the whole expression, as in `f"sqlite:///{BASE_DIR / 'db.sqlite3'}"`.
         let rest = text.rsplit_once(base).filter(|_| !base.is_empty());
-        let is_inside =
-            rest.is_some_and(|(before, _)| before.matches(['"', '\'', '`']).count() % 2 == 1);
+        let is_inside = rest.is_some_and(|(before, _)| before.matches(['"', '\'', '`']).count() % 2 == 1);
         let parts: Vec<&str> = match rest.filter(|_| is_inside) {
             Some((_, rest)) => rest.split(['"', '\'', '`', ' ', ')', ',']).collect(),
             None => literals(&text).collect(),
         };
-        if base.is_empty()
-            && !text.contains("cwd(")
-            && parts.iter().find(|part| !part.is_empty())?.starts_with('/')
-        {
+        if base.is_empty() && !text.contains("cwd(") && parts.iter().find(|part| !part.is_empty())?.starts_with('/') {
             return None;
         }
         for name in parts.iter().flat_map(|part| part.split('/')) {
@@ -74,16 +65,11 @@ impl Code {
     /// The value of a variable of the same file, or of a constant of any file.
     fn assignment<'a>(&'a self, file: &'a File, name: &str) -> Option<(&'a File, &'a str)> {
         let is_constant = name == name.to_ascii_uppercase();
-        let mut files = [file]
-            .into_iter()
-            .chain(self.0.iter().filter(|_| is_constant));
+        let mut files = [file].into_iter().chain(self.0.iter().filter(|_| is_constant));
         files.find_map(|file| {
-            let definition =
-                pattern!(r"(?m)^[ \t]*(?:export )?(?:const |let |var )?(\w+)(?:: *\w+)? *= *");
-            let found = file.text.contains(name).then(|| {
-                file.matches(definition)
-                    .find(|found| found.group(1) == name)
-            })??;
+            let definition = pattern!(r"(?m)^[ \t]*(?:export )?(?:const |let |var )?(\w+)(?:: *\w+)? *= *");
+            let found =
+                file.text.contains(name).then(|| file.matches(definition).find(|found| found.group(1) == name))??;
             Some((file, expression(found.after(), &['\n', ';'])))
         })
     }

@@ -19,10 +19,7 @@ pub(super) fn complete(survey: &Survey<'_>, product: &Product, env: &mut BTreeMa
         (None, POSTGRES) => ["PGUSER", "PGPASSWORD", "PGDATABASE"],
         (None, _) => return,
     };
-    for (name, part) in names
-        .into_iter()
-        .zip(["{username}", "{password}", "{database}"])
-    {
+    for (name, part) in names.into_iter().zip(["{username}", "{password}", "{database}"]) {
         if lacks(env, part) {
             env.insert(name.to_owned(), part.to_owned());
         }
@@ -41,8 +38,7 @@ pub(super) fn gap(
     product: &Product,
     (variables, env): (&Variables, &BTreeMap<String, String>),
 ) -> Option<String> {
-    let selects =
-        pattern!(r"(^|_)(DB|DATABASE|SQL)_(CLIENT|TYPE|DIALECT|ENGINE|DRIVER|CONNECTION|BACKEND)$");
+    let selects = pattern!(r"(^|_)(DB|DATABASE|SQL)_(CLIENT|TYPE|DIALECT|ENGINE|DRIVER|CONNECTION|BACKEND)$");
     let selector = variables.iter().find(|(name, variable)| {
         let value = survey
             .existing
@@ -52,9 +48,7 @@ pub(super) fn gap(
             .or_else(|| variable.samples().find(|value| !value.is_empty()));
         selects.is_match(name)
             && value.is_some_and(|value| value.contains("sqlite"))
-            && !env
-                .get(*name)
-                .is_some_and(|value| value.starts_with("django."))
+            && !env.get(*name).is_some_and(|value| value.starts_with("django."))
     });
     if let Some((name, _)) = selector
         && ![REDIS, MONGODB].contains(&product.plugin)

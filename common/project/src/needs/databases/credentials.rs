@@ -25,13 +25,10 @@ pub(super) fn templates(
         own.is_match(name) || schemes.any(|scheme| own.is_match(scheme))
     };
     // Without these, `HOST` and `PASSWORD` may be for anything.
-    let has_bare_names = ["HOST", "PASSWORD", "DATABASE"]
-        .iter()
-        .all(|name| variables.contains_key(*name));
+    let has_bare_names = ["HOST", "PASSWORD", "DATABASE"].iter().all(|name| variables.contains_key(*name));
     // Next to the usual name, `GEO_DATABASE_URL` is for something else, unless its example says otherwise.
     let is_second = |name: &str| {
-        let is_alias = pattern!(r"^(DIRECT|SQLALCHEMY|PRISMA|APP|DJANGO|PROD|PRODUCTION|A?SYNC)_")
-            .is_match(name);
+        let is_alias = pattern!(r"^(DIRECT|SQLALCHEMY|PRISMA|APP|DJANGO|PROD|PRODUCTION|A?SYNC)_").is_match(name);
         survey.source.follows(Rule::CheckedDatabases)
             && variables.contains_key("DATABASE_URL")
             && name.ends_with("_DATABASE_URL")
@@ -53,32 +50,25 @@ fn template(
     has_bare_names: bool,
 ) -> Option<String> {
     // Tests drop their tables, browsers get public variables, and these others are second databases.
-    if pattern!(r"TEST|SHADOW|REPLICA|LEGACY|PGADMIN|_EXPRESS_|UPSTASH|FIREBASE|PUBLIC_|^(VITE|REACT_APP|VUE_APP|GATSBY)_").is_match(name) {
+    if pattern!(
+        r"TEST|SHADOW|REPLICA|LEGACY|PGADMIN|_EXPRESS_|UPSTASH|FIREBASE|PUBLIC_|^(VITE|REACT_APP|VUE_APP|GATSBY)_"
+    )
+    .is_match(name)
+    {
         return None;
     }
     let own = compile(product.words);
-    let sample = variable
-        .samples()
-        .filter_map(scheme)
-        .find(|scheme| own.is_match(scheme));
+    let sample = variable.samples().filter_map(scheme).find(|scheme| own.is_match(scheme));
     let parts = pattern!(
         r"(?:^|_)(?:DB|DATABASE|PG|POSTGRES(?:QL)?|MYSQL|MARIADB|SQL|RDS|TYPEORM|MONGO(?:DB)?|ATLAS|REDIS)_?(?:DB_|ROOT_|DATABASE_|PROD(?:UCTION)?_?)?((?:CONNECTION_)?[A-Z]+)$"
     );
-    let is_other_url = || {
-        variable
-            .samples()
-            .filter_map(scheme)
-            .any(|scheme| !pattern!(r"sqlite|file|postg|mysql").is_match(scheme))
-    };
+    let is_other_url =
+        || variable.samples().filter_map(scheme).any(|scheme| !pattern!(r"sqlite|file|postg|mysql").is_match(scheme));
     let part = match capture(parts, name).unwrap_or_default() {
         _ if sample.is_some() => "URL",
         _ if is_other_url() => return None,
         // `host: process.env.HOST`, next to a connection's other parts.
-        "" if has_bare_names
-            && ["HOST", "USER", "USERNAME", "PASSWORD", "DATABASE"].contains(&name) =>
-        {
-            name
-        }
+        "" if has_bare_names && ["HOST", "USER", "USERNAME", "PASSWORD", "DATABASE"].contains(&name) => name,
         part => part,
     };
     let is_mysql = product.plugin == MYSQL;
@@ -93,10 +83,7 @@ fn template(
         "PASSWORD" | "PASSWD" | "PASS" | "PWD" => "{password}",
         "NAME" | "DATABASE" | "DB" | "DBNAME" if !is_redis => "{database}",
         "ENGINE"
-            if survey.uses("Django").is_some()
-                && variable
-                    .samples()
-                    .all(|one| one.is_empty() || one.contains('.')) =>
+            if survey.uses("Django").is_some() && variable.samples().all(|one| one.is_empty() || one.contains('.')) =>
         {
             if is_mysql {
                 "django.db.backends.mysql"
@@ -106,12 +93,7 @@ fn template(
         }
         "CONNECTION" if survey.language == runtime::PHP && is_mysql => "mysql",
         "CONNECTION" if survey.language == runtime::PHP => "pgsql",
-        "DIALECT" | "TYPE"
-            if variable
-                .default
-                .as_ref()
-                .is_none_or(|value| !own.is_match(value)) =>
-        {
+        "DIALECT" | "TYPE" if variable.default.as_ref().is_none_or(|value| !own.is_match(value)) => {
             if is_mysql {
                 "mysql"
             } else {

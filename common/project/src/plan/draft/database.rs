@@ -83,10 +83,7 @@ impl Database {
     /// Sets `HOST`, `PORT` and these other endings after a prefix.
     pub(crate) fn set_parts(&mut self, prefix: &str, suffixes: &[&str]) {
         self.set(&format!("{prefix}HOST"), "{hostname}");
-        for (suffix, template) in PARTS
-            .iter()
-            .filter(|(suffix, _)| *suffix == "PORT" || suffixes.contains(suffix))
-        {
+        for (suffix, template) in PARTS.iter().filter(|(suffix, _)| *suffix == "PORT" || suffixes.contains(suffix)) {
             self.set(&format!("{prefix}{suffix}"), template);
         }
     }
@@ -96,28 +93,20 @@ impl Database {
         for (variable, value) in variables {
             let value = value.as_deref().unwrap_or_default();
             // `${DB_HOST:-db}`
-            let default = value
-                .strip_prefix("${")
-                .and_then(|rest| rest.strip_suffix('}')?.split_once('-'));
+            let default = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}')?.split_once('-'));
             let value = default.map_or(value, |(_, default)| default);
             if let Some((scheme, rest)) = value.split_once("://") {
-                let host = rest
-                    .rsplit('@')
-                    .next()
-                    .and_then(|rest| rest.split([':', '/', '?']).next());
+                let host = rest.rsplit('@').next().and_then(|rest| rest.split([':', '/', '?']).next());
                 // One for tests must not lead to the live tables, which tests drop.
                 if self.is_host(host) && !variable.contains("TEST") {
-                    let options = rest.split_once('?').filter(|_| {
-                        self.plugin != REDIS && !scheme.starts_with("jdbc:") && !value.contains('$')
-                    });
-                    let options = options
-                        .map(|(_, options)| format!("?{options}"))
-                        .unwrap_or_default();
+                    let options = rest
+                        .split_once('?')
+                        .filter(|_| self.plugin != REDIS && !scheme.starts_with("jdbc:") && !value.contains('$'));
+                    let options = options.map(|(_, options)| format!("?{options}")).unwrap_or_default();
                     self.set(variable, &(self.url_template(scheme) + &options));
                 }
-            } else if let Some(prefix) = ["HOSTNAME", "HOST", "SERVER"]
-                .iter()
-                .find_map(|end| variable.strip_suffix(end))
+            } else if let Some(prefix) =
+                ["HOSTNAME", "HOST", "SERVER"].iter().find_map(|end| variable.strip_suffix(end))
                 && self.is_host(value.split(':').next())
             {
                 self.adopt_parts(variable, value, prefix, variables);
@@ -130,22 +119,9 @@ impl Database {
         host.is_some_and(|host| host.trim_end_matches('.').eq_ignore_ascii_case(&self.name))
     }
 
-    fn adopt_parts(
-        &mut self,
-        host: &str,
-        value: &str,
-        prefix: &str,
-        variables: &[(String, Option<String>)],
-    ) {
+    fn adopt_parts(&mut self, host: &str, value: &str, prefix: &str, variables: &[(String, Option<String>)]) {
         let has_port = value.contains(':');
-        self.set(
-            host,
-            if has_port {
-                "{hostname}:{port}"
-            } else {
-                "{hostname}"
-            },
-        );
+        self.set(host, if has_port { "{hostname}:{port}" } else { "{hostname}" });
         if prefix.is_empty() {
             return;
         }
@@ -155,11 +131,8 @@ impl Database {
             self.set(&format!("{prefix}PASSWORD"), "{password}");
         }
         for (variable, _) in variables {
-            let part = PARTS
-                .iter()
-                .find(|(suffix, _)| variable.strip_prefix(prefix) == Some(suffix));
-            if let Some((_, template)) =
-                part.filter(|(_, template)| self.plugin != REDIS || *template != "{database}")
+            let part = PARTS.iter().find(|(suffix, _)| variable.strip_prefix(prefix) == Some(suffix));
+            if let Some((_, template)) = part.filter(|(_, template)| self.plugin != REDIS || *template != "{database}")
             {
                 self.set(variable, template);
             }
@@ -170,9 +143,9 @@ impl Database {
     fn url_template(&self, scheme: &str) -> String {
         match self.plugin {
             REDIS => "{url}".to_owned(),
-            _ if scheme.starts_with("jdbc:") => format!(
-                "{scheme}://{{hostname}}:{{port}}/{{database}}?user={{username}}&password={{password}}"
-            ),
+            _ if scheme.starts_with("jdbc:") => {
+                format!("{scheme}://{{hostname}}:{{port}}/{{database}}?user={{username}}&password={{password}}")
+            }
             _ => format!("{scheme}://{{username}}:{{password}}@{{hostname}}:{{port}}/{{database}}"),
         }
     }
@@ -182,16 +155,11 @@ impl Database {
 pub(crate) fn finalize(draft: &mut Draft) {
     for mut database in std::mem::take(&mut draft.databases) {
         database.name = label(&database.name);
-        let Database {
-            name,
-            plugin,
-            reason,
-            ..
-        } = &database;
+        let Database { name, plugin, reason, .. } = &database;
         // With a database, its files would not be kept, although it may never use that.
         let has_own_data = !database.is_used && *plugin != REDIS && !draft.keep.is_empty();
-        let is_surplus = draft.databases.len() == SERVICES_MAX
-            || draft.databases.iter().any(|other| other.name == *name);
+        let is_surplus =
+            draft.databases.len() == SERVICES_MAX || draft.databases.iter().any(|other| other.name == *name);
         if has_own_data || is_surplus {
             draft.notice(format!(
                 "{reason}: `{name}` is left out; if the application needs it, run `pm service create APP {name} --plugin {plugin}`"

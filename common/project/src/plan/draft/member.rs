@@ -16,25 +16,11 @@ impl Draft {
             tool.reason = format!("{directory}/{}", tool.reason);
             self.tools.entry(name).or_insert(tool);
         }
-        let steps: Vec<String> = part
-            .prepare
-            .iter()
-            .map(|command| format!("{{ {}\n}}", command.text))
-            .collect();
+        let steps: Vec<String> = part.prepare.iter().map(|command| format!("{{ {}\n}}", command.text)).collect();
         if !steps.is_empty() {
-            let warning = quoted(&format!(
-                "could not build {directory}: pages may lack style sheets or scripts"
-            ));
-            let text = format!(
-                "(cd ./{} && {}) || echo {warning}",
-                quoted(directory),
-                steps.join(" && ")
-            );
-            self.script(
-                text,
-                &format!("{directory}/package.json"),
-                "its script `build`",
-            );
+            let warning = quoted(&format!("could not build {directory}: pages may lack style sheets or scripts"));
+            let text = format!("(cd ./{} && {}) || echo {warning}", quoted(directory), steps.join(" && "));
+            self.script(text, &format!("{directory}/package.json"), "its script `build`");
         }
     }
 
@@ -60,10 +46,7 @@ impl Draft {
                 Program::Shell(command) => {
                     *command = format!("{OWN_PROGRAMS}{}", with_exec(command));
                     process.keys.insert("directory", directory.into());
-                    let served = process
-                        .keys
-                        .get_mut("static")
-                        .and_then(Value::as_object_mut);
+                    let served = process.keys.get_mut("static").and_then(Value::as_object_mut);
                     for root in served.into_iter().flat_map(|served| served.values_mut()) {
                         *root = below(root.as_str().unwrap_or_default()).into();
                     }
@@ -75,11 +58,7 @@ impl Draft {
         }
         for mut database in member.databases {
             database.reason = below(&database.reason);
-            match self
-                .databases
-                .iter_mut()
-                .find(|other| other.plugin == database.plugin)
-            {
+            match self.databases.iter_mut().find(|other| other.plugin == database.plugin) {
                 Some(same) => {
                     same.env.extend(database.env);
                     same.is_used = true;
@@ -92,17 +71,14 @@ impl Draft {
         }
         self.needs.generated.extend(member.needs.generated);
         let required = member.needs.required.into_iter();
-        self.needs
-            .required
-            .extend(required.map(|(name, place)| (name, below(&place))));
+        self.needs.required.extend(required.map(|(name, place)| (name, below(&place))));
         self.needs.hides_its_files |= member.needs.hides_its_files;
         self.needs.may_create_database |= member.needs.may_create_database;
         for (place, conclusion) in member.conclusions {
             self.explain(&below(&place), conclusion);
         }
         let located = |text: String| format!("in {directory}: {text}");
-        self.warnings
-            .extend(member.warnings.into_iter().map(located));
+        self.warnings.extend(member.warnings.into_iter().map(located));
         self.notices.extend(member.notices.into_iter().map(located));
     }
 }
@@ -112,13 +88,7 @@ impl Command {
     pub(super) fn located(&self) -> String {
         self.directory.as_ref().map_or_else(
             || self.text.clone(),
-            |directory| {
-                format!(
-                    "(cd ./{}; {OWN_PROGRAMS}{}\n)",
-                    quoted(directory),
-                    self.text
-                )
-            },
+            |directory| format!("(cd ./{}; {OWN_PROGRAMS}{}\n)", quoted(directory), self.text),
         )
     }
 }

@@ -23,17 +23,12 @@ impl Draft {
     fn concluded_items(&self) -> Vec<PlanItem> {
         let mut plan = Vec::new();
         let mut conclude = |topic, place: &str, text: String| {
-            plan.push(PlanItem {
-                topic: Some(topic),
-                ..PlanItem::conclusion(place, text)
-            });
+            plan.push(PlanItem { topic: Some(topic), ..PlanItem::conclusion(place, text) });
         };
         for tool in self.tools.values() {
             conclude(PlanTopic::Language, &tool.reason, tool.summary.clone());
         }
-        let has_toolchain = |plugin| {
-            Tool::of_runtime(plugin).is_some_and(|tool| self.tools.contains_key(tool.name))
-        };
+        let has_toolchain = |plugin| Tool::of_runtime(plugin).is_some_and(|tool| self.tools.contains_key(tool.name));
         if let Some(language) = &self.language
             && !has_toolchain(language.plugin)
         {
@@ -45,14 +40,8 @@ impl Draft {
             let text = format!("the Debian package `{}`", name.trim_end_matches('?'));
             conclude(PlanTopic::Build, reason, text);
         }
-        for (commands, when) in [
-            (&self.prepare, ""),
-            (&self.release, " runs before each release"),
-        ] {
-            for command in commands
-                .iter()
-                .filter(|command| command.summary != Some(""))
-            {
+        for (commands, when) in [(&self.prepare, ""), (&self.release, " runs before each release")] {
+            for command in commands.iter().filter(|command| command.summary != Some("")) {
                 conclude(PlanTopic::Build, &command.reason, command.describe(when));
             }
         }
@@ -80,13 +69,10 @@ impl Command {
     fn describe(&self, when: &str) -> String {
         // The cache around a command that installs packages, and the preparation of its environment.
         let wrapper = pattern!(r"(?s)^cached .*? -- (?:bash -c '(.*)'|(.*))$");
-        let preamble = pattern!(
-            r"^python -m venv \.venv && |^env NODE_ENV=development (?:bash .*?; (.*) 2>&1 .*)?"
-        );
+        let preamble = pattern!(r"^python -m venv \.venv && |^env NODE_ENV=development (?:bash .*?; (.*) 2>&1 .*)?");
         let command = wrapper.replace(&self.text, "${1}${2}");
         let command = preamble.replace(&command, "${1}");
-        self.summary
-            .map_or_else(|| format!("`{command}`{when}"), str::to_owned)
+        self.summary.map_or_else(|| format!("`{command}`{when}"), str::to_owned)
     }
 }
 
@@ -96,12 +82,9 @@ impl Process {
         match &self.program {
             Program::Shell(text) => {
                 // The steps with which we recreate the surroundings of another platform.
-                let preamble = pattern!(
-                    r"^(export PORT_\w+=\$PORT; )*(cd (~|~/current|/app/current) && )(exec )?"
-                );
-                let text = text
-                    .strip_prefix(OWN_PROGRAMS)
-                    .map_or(text.as_str(), |rest| rest.trim_start_matches("exec "));
+                let preamble = pattern!(r"^(export PORT_\w+=\$PORT; )*(cd (~|~/current|/app/current) && )(exec )?");
+                let text =
+                    text.strip_prefix(OWN_PROGRAMS).map_or(text.as_str(), |rest| rest.trim_start_matches("exec "));
                 if text == BUILT_SERVER {
                     return format!("`{name}` runs the server that the build has made");
                 }
@@ -114,14 +97,12 @@ impl Process {
             }
             Program::Files(root) => format!("the files in `{root}` are served"),
             Program::Pages(root) => format!("PHP serves the pages in `{root}`"),
-            Program::Image(keys) => match keys
-                .get("image_template")
-                .or_else(|| keys.get("image"))
-                .and_then(Value::as_str)
-            {
-                Some(image) => format!("`{name}` runs the image {image}"),
-                None => format!("`{name}` is built as an image"),
-            },
+            Program::Image(keys) => {
+                match keys.get("image_template").or_else(|| keys.get("image")).and_then(Value::as_str) {
+                    Some(image) => format!("`{name}` runs the image {image}"),
+                    None => format!("`{name}` is built as an image"),
+                }
+            }
         }
     }
 }
@@ -140,11 +121,9 @@ fn describe_kept(path: &KeptPath, place: &str) -> String {
 /// Replaces the placeholder where it is a whole word, unlike in `APP_KEY`.
 fn with_name(notice: &str, name: &str) -> String {
     let is_separator = |character: char| !character.is_ascii_alphanumeric() && character != '_';
-    let parts = notice.split_inclusive(is_separator).map(|part| {
-        match part.trim_end_matches(is_separator) {
-            APP => part.replacen(APP, name, 1),
-            _ => part.to_owned(),
-        }
+    let parts = notice.split_inclusive(is_separator).map(|part| match part.trim_end_matches(is_separator) {
+        APP => part.replacen(APP, name, 1),
+        _ => part.to_owned(),
     });
     parts.collect()
 }

@@ -14,9 +14,7 @@ const KEEP: &str = "  keep: [";
 
 /// A concluded manifest without its kept paths and services. Only the cluster knows whether the application needs them.
 pub fn without_suggestions(manifest: &str) -> String {
-    let lines = manifest
-        .split_inclusive('\n')
-        .take_while(|line| !line.starts_with(SERVICES_KEY));
+    let lines = manifest.split_inclusive('\n').take_while(|line| !line.starts_with(SERVICES_KEY));
     lines.filter(|line| !line.starts_with(KEEP)).collect()
 }
 
@@ -39,10 +37,7 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
     if let Some((_, reason)) = draft.keep.first() {
         let paths = draft.keep.iter().map(|(path, _)| quoted(&path.to_string()));
         let paths = paths.collect::<Vec<String>>().join(", ");
-        writeln!(
-            text,
-            "{KEEP}{paths}]   # {reason}; runs on one machine, and pauses at each deployment"
-        )?;
+        writeln!(text, "{KEEP}{paths}]   # {reason}; runs on one machine, and pauses at each deployment")?;
     }
     variables(text, "  ", &draft.env)?;
     if !draft.secrets.is_empty() {
@@ -55,12 +50,7 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
         writeln!(text, "  tools:")?;
     }
     for (name, tool) in &draft.tools {
-        writeln!(
-            text,
-            "    {name}: {}   # {}",
-            quoted(&tool.wanted),
-            tool.reason
-        )?;
+        writeln!(text, "    {name}: {}   # {}", quoted(&tool.wanted), tool.reason)?;
     }
     if !draft.apt.is_empty() {
         writeln!(text, "  apt:")?;
@@ -73,17 +63,9 @@ fn application(text: &mut String, draft: &Draft) -> fmt::Result {
     }
     if !draft.prepare.is_empty() {
         writeln!(text, "  prepare:")?;
-        if let Some(Language {
-            plugin,
-            version,
-            reason,
-        }) = &draft.language
-        {
+        if let Some(Language { plugin, version, reason }) = &draft.language {
             let version = quoted(version);
-            writeln!(
-                text,
-                "    runtime: {{plugin: {plugin}, version: {version}}}   # {reason}"
-            )?;
+            writeln!(text, "    runtime: {{plugin: {plugin}, version: {version}}}   # {reason}")?;
         }
         writeln!(text, "    commands:")?;
         script(text, "      ", "paasmaker.prepare.shell", &draft.prepare)?;
@@ -122,18 +104,9 @@ fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
         if !process.crons.is_empty() {
             writeln!(text, "    crons:")?;
         }
-        for Cron {
-            runspec,
-            command,
-            reason,
-        } in &process.crons
-        {
+        for Cron { runspec, command, reason } in &process.crons {
             let command = quoted(&launch_command(command));
-            writeln!(
-                text,
-                "      - runspec: {}   # {reason}\n        command: {command}",
-                quoted(runspec)
-            )?;
+            writeln!(text, "      - runspec: {}   # {reason}\n        command: {command}", quoted(runspec))?;
         }
     }
     Ok(())
@@ -141,25 +114,10 @@ fn instances(text: &mut String, draft: &Draft) -> fmt::Result {
 
 fn services(text: &mut String, draft: &Draft) -> fmt::Result {
     if !draft.databases.is_empty() {
-        writeln!(
-            text,
-            "{SERVICES_KEY}:   # their variables replace those with the same names above"
-        )?;
+        writeln!(text, "{SERVICES_KEY}:   # their variables replace those with the same names above")?;
     }
-    for Database {
-        name,
-        plugin,
-        env,
-        reason,
-        version,
-        ..
-    } in &draft.databases
-    {
-        writeln!(
-            text,
-            "  - name: {}   # {reason}\n    plugin: {plugin}",
-            quoted(name)
-        )?;
+    for Database { name, plugin, env, reason, version, .. } in &draft.databases {
+        writeln!(text, "  - name: {}   # {reason}\n    plugin: {plugin}", quoted(name))?;
         if let Some(version) = version {
             writeln!(text, "    version: {version}")?;
         }
@@ -179,47 +137,29 @@ fn runs(text: &mut String, process: &Process, language: Option<&Language>) -> fm
         }
         Program::Shell(command) => (None, "launch_command", launch_command(command)),
         Program::Image(keys) => {
-            writeln!(
-                text,
-                "    runtime:\n      plugin: {}\n      version: 1\n      parameters:",
-                runtime::IMAGE
-            )?;
-            return keys
-                .iter()
-                .try_for_each(|(key, value)| image_parameter(text, key, value));
+            writeln!(text, "    runtime:\n      plugin: {}\n      version: 1\n      parameters:", runtime::IMAGE)?;
+            return keys.iter().try_for_each(|(key, value)| image_parameter(text, key, value));
         }
     };
     let language = language.map(|language| (language.plugin, language.version.as_str()));
     let (plugin, version) = extra_runtime.or(language).unwrap_or((runtime::SHELL, "1"));
-    writeln!(
-        text,
-        "    runtime:\n      plugin: {plugin}\n      version: {}",
-        quoted(version)
-    )?;
+    writeln!(text, "    runtime:\n      plugin: {plugin}\n      version: {}", quoted(version))?;
     // The same as on Heroku: some applications load slowly, especially during a build.
     let limit = match (program, process.is_worker) {
         (Program::Shell(_), false) => ", start_timeout: 60s",
         _ => "",
     };
-    writeln!(
-        text,
-        "      parameters: {{{parameter}: {}{limit}}}",
-        quoted(&value)
-    )
+    writeln!(text, "      parameters: {{{parameter}: {}{limit}}}", quoted(&value))
 }
 
 /// Writes a parameter of an image. Each of its variables and files gets a line.
 fn image_parameter(text: &mut String, key: &str, value: &serde_json::Value) -> fmt::Result {
-    let entries = value
-        .as_object()
-        .filter(|all| !all.is_empty() && ["environment", "contents"].contains(&key));
+    let entries = value.as_object().filter(|all| !all.is_empty() && ["environment", "contents"].contains(&key));
     let Some(entries) = entries else {
         return writeln!(text, "        {key}: {value}");
     };
     writeln!(text, "        {key}:")?;
-    entries
-        .iter()
-        .try_for_each(|(name, value)| writeln!(text, "          {}: {value}", quoted_name(name)))
+    entries.iter().try_for_each(|(name, value)| writeln!(text, "          {}: {value}", quoted_name(name)))
 }
 
 fn variables(text: &mut String, indent: &str, all: &BTreeMap<String, String>) -> fmt::Result {
@@ -233,21 +173,13 @@ fn variables(text: &mut String, indent: &str, all: &BTreeMap<String, String>) ->
 }
 
 fn script(text: &mut String, indent: &str, plugin: &str, all: &[Command]) -> fmt::Result {
-    writeln!(
-        text,
-        "{indent}- plugin: {plugin}\n{indent}  parameters:\n{indent}    commands:"
-    )?;
+    writeln!(text, "{indent}- plugin: {plugin}\n{indent}  parameters:\n{indent}    commands:")?;
     commands(text, &format!("{indent}      "), all)
 }
 
 fn commands(text: &mut String, indent: &str, all: &[Command]) -> fmt::Result {
     for command in all {
-        writeln!(
-            text,
-            "{indent}- {}   # {}",
-            quoted(&command.located()),
-            command.reason
-        )?;
+        writeln!(text, "{indent}- {}   # {}", quoted(&command.located()), command.reason)?;
     }
     Ok(())
 }
@@ -275,9 +207,8 @@ fn launch_command(command: &str) -> String {
 /// Lets a simple command replace the shell, so that it receives signals directly.
 pub(crate) fn with_exec(command: &str) -> String {
     let first = command.split_whitespace().next().unwrap_or_default();
-    let is_simple = !first.contains('=')
-        && !["exec", "cd", "."].contains(&first)
-        && !command.contains([';', '&', '|', '\n']);
+    let is_simple =
+        !first.contains('=') && !["exec", "cd", "."].contains(&first) && !command.contains([';', '&', '|', '\n']);
     let exec = if is_simple { "exec " } else { "" };
     format!("{exec}{command}")
 }

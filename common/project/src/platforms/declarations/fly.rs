@@ -24,7 +24,9 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     accept_dockerfile(root, "build.dockerfile", draft);
     let mut service = root.get("http_service");
     if service.or_else(|| root.get("services")).is_none() {
-        draft.notice(format!("{FILE} declares no service, but here the application gets a hostname: `pm route access` restricts it"));
+        draft.notice(format!(
+            "{FILE} declares no service, but here the application gets a hostname: `pm route access` restricts it"
+        ));
     }
     if source.follows(Rule::WholeDeclarations) {
         let mut listed = root.all("services").into_iter();

@@ -46,7 +46,6 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
         add_disk(disk, file, draft);
     }
     if let Some(web) = draft.processes.first_mut() {
-        web.keys
-            .extend(root.read(&path("deploy.healthcheckPath"), health));
+        web.keys.extend(root.read(&path("deploy.healthcheckPath"), health));
     }
 }

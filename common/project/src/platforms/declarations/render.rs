@@ -25,11 +25,7 @@ struct Blueprint<'a> {
 
 pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
     root.ignore("projects.name projects.environments.name");
-    let blueprint = Blueprint {
-        source,
-        root,
-        image: image_of(draft),
-    };
+    let blueprint = Blueprint { source, root, image: image_of(draft) };
     let (caches, mut services): (Vec<_>, Vec<_>) = list(root, "services")
         .into_iter()
         .partition(|service| matches!(service.text("type"), Some("keyvalue" | "redis")));
@@ -52,7 +48,10 @@ pub(super) fn add(source: &Source<'_>, root: &Declaration, draft: &mut Draft) {
             is_first = false;
         } else {
             service.ignore("*");
-            draft.warn(format!("{}: `{name:.80}` has other code, and is left out: deploy it as a separate application", service.place));
+            draft.warn(format!(
+                "{}: `{name:.80}` has other code, and is left out: deploy it as a separate application",
+                service.place
+            ));
         }
     }
 }
@@ -103,17 +102,14 @@ fn database(node: &Declaration, plugin: &'static str) -> Database {
 
 /// Adds a database in place of the one that a compose file has for development.
 fn add_database(database: Database, draft: &mut Draft) {
-    draft
-        .databases
-        .retain(|other| other.plugin != database.plugin || other.reason.starts_with(FILE));
+    draft.databases.retain(|other| other.plugin != database.plugin || other.reason.starts_with(FILE));
     draft.databases.push(database);
 }
 
 impl Blueprint<'_> {
     fn add_service(&self, service: &Declaration, name: &str, draft: &mut Draft) {
         let reason = &service.place;
-        service
-            .ignore("plan region repo branch autoDeploy autoDeployTrigger disk.name ipAllowList");
+        service.ignore("plan region repo branch autoDeploy autoDeployTrigger disk.name ipAllowList");
         accept_dockerfile(service, "dockerfilePath", draft);
         // A guess could make a private service public.
         let kind = service.text("type").unwrap_or_default();
@@ -136,21 +132,16 @@ impl Blueprint<'_> {
             add_build(self.source, build, reason, draft);
         }
         if name == WEB {
-            draft
-                .release
-                .extend(command("preDeployCommand").map(|command| Command::new(command, reason)));
+            draft.release.extend(command("preDeployCommand").map(|command| Command::new(command, reason)));
         }
-        let site = command("staticPublishPath")
-            .map(|root| Program::Files(root.trim_start_matches("./").to_owned()));
+        let site = command("staticPublishPath").map(|root| Program::Files(root.trim_start_matches("./").to_owned()));
         let mut variables = self.variables(service);
         if let Some(runspec) = service.text("schedule") {
             let exports = self.take_exports(&mut variables, draft);
             let command = start.map(|command| format!("{exports}{command}"));
             let added = command.and_then(|command| draft.add_cron(runspec, &command, reason));
             if added.is_none() {
-                draft.warn(format!(
-                    "{reason}: the cron is left out: add it with `pm cron add APP`"
-                ));
+                draft.warn(format!("{reason}: the cron is left out: add it with `pm cron add APP`"));
             }
         } else if let Some(program) = site.or_else(|| Some(program(self.image.as_ref(), start?))) {
             let mut process = Process::new(name, program, reason);
@@ -160,9 +151,7 @@ impl Blueprint<'_> {
             let position = if name == WEB { 0 } else { end };
             draft.processes.insert(position, process);
         } else if name != WEB {
-            return draft.warn(format!(
-                "{reason}: `{name:.80}` has no command for this build, and is left out"
-            ));
+            return draft.warn(format!("{reason}: `{name:.80}` has no command for this build, and is left out"));
         }
         if let Some(process) = draft.processes.iter_mut().find(|own| own.name == name) {
             process.keys.extend(service.read("healthCheckPath", health));
@@ -214,9 +203,7 @@ impl Blueprint<'_> {
             return;
         };
         variable.ignore("sync fromService.type");
-        let origin = variable
-            .get("fromDatabase")
-            .or_else(|| variable.get("fromService"));
+        let origin = variable.get("fromDatabase").or_else(|| variable.get("fromService"));
         let part = |key| origin.and_then(|origin| origin.text(key));
         let mut databases = draft.databases.iter_mut();
         let database = databases.find(|database| Some(database.name.as_str()) == part("name"));
@@ -231,21 +218,14 @@ impl Blueprint<'_> {
             // Those of `web` are also for the build, the release commands and the crons.
             let mut processes = draft.processes.iter_mut();
             let own = processes.find(|own| process != WEB && own.name == label(process));
-            own.map_or(&mut draft.env, |own| &mut own.env)
-                .insert(name.to_owned(), value.to_owned());
-        } else if variable
-            .text("generateValue")
-            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-        {
+            own.map_or(&mut draft.env, |own| &mut own.env).insert(name.to_owned(), value.to_owned());
+        } else if variable.text("generateValue").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
             needs::generate(existing, (name, SECRET_LENGTH), &variable.place, draft);
         } else if !existing.variables.contains_key(name)
             && !draft.has_variable(name)
             && !draft.needs.generated.contains_key(name)
         {
-            draft.warn(format!(
-                "{}: `{name}` has no value: run `pm env set APP {name}`",
-                variable.place
-            ));
+            draft.warn(format!("{}: `{name}` has no value: run `pm env set APP {name}`", variable.place));
         }
     }
 }

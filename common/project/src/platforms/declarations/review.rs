@@ -13,10 +13,7 @@ use crate::{Source, Unknown};
 const RAILWAY_CODE: &str = ".railway/railway.ts";
 
 /// Adds warnings and notices to a plan, or refuses it.
-pub(crate) fn review(
-    source: &Source<'_>,
-    planned: Result<Draft, Unknown>,
-) -> Result<Draft, Unknown> {
+pub(crate) fn review(source: &Source<'_>, planned: Result<Draft, Unknown>) -> Result<Draft, Unknown> {
     let used = planned.as_ref().ok().map(|draft| &draft.used);
     let is_used = |name: &str| used.is_none_or(|used| used.contains(name));
     let is_strict = source.follows(Rule::WholeDeclarations);
@@ -53,9 +50,7 @@ pub(crate) fn review(
         draft.warn(warning);
     }
     for file in unread {
-        draft.notice(format!(
-            "{file} is not read: `pm init` writes a manifest, where you can set the same"
-        ));
+        draft.notice(format!("{file} is not read: `pm init` writes a manifest, where you can set the same"));
     }
     Ok(draft)
 }

@@ -33,9 +33,7 @@ pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) 
             let variables: String = variables.collect();
             let script = quoted(&format!("./{}", script.trim_start_matches("./")));
             let command = format!("env {variables}{script}");
-            draft
-                .prepare
-                .push(in_directory("code", &command, &service.reason));
+            draft.prepare.push(in_directory("code", &command, &service.reason));
         }
     }
     draft.prepare.extend(hook("postbuild"));
@@ -43,21 +41,10 @@ pub(super) fn add(services: &[Service], source: &Source<'_>, draft: &mut Draft) 
 
 /// The `requirements` of PHP are packages of PEAR and PECL, which Debian names like `php-mail-mime`.
 fn add_pear(service: &Service, source: &Source<'_>, draft: &mut Draft) {
-    for package in service
-        .requirements
-        .iter()
-        .filter(|_| service.kind == ServiceKind::Php)
-    {
-        let name = package
-            .rsplit('/')
-            .next()
-            .and_then(|name| name.split('-').next())
-            .unwrap_or_default()
-            .to_ascii_lowercase();
-        let name = name
-            .trim_start_matches("pecl_")
-            .replace('_', "-")
-            .replace("phpredis", "redis");
+    for package in service.requirements.iter().filter(|_| service.kind == ServiceKind::Php) {
+        let name =
+            package.rsplit('/').next().and_then(|name| name.split('-').next()).unwrap_or_default().to_ascii_lowercase();
+        let name = name.trim_start_matches("pecl_").replace('_', "-").replace("phpredis", "redis");
         crate::platforms::apt::add(&format!("php-{name}"), &service.reason, source, draft);
     }
 }
@@ -71,11 +58,7 @@ fn installs(service: &Service, source: &Source<'_>) -> Vec<String> {
             "BUNDLE_PATH=/home/dotcloud/gems bundle install",
             "gem install --install-dir /home/dotcloud/gems ",
         ),
-        ServiceKind::Php => (
-            "composer.json",
-            "composer install --no-dev --no-interaction",
-            "",
-        ),
+        ServiceKind::Php => ("composer.json", "composer install --no-dev --no-interaction", ""),
         ServiceKind::Perl => (
             "Makefile.PL",
             "cpanm --local-lib /home/dotcloud/perl5 --installdeps .",
@@ -100,9 +83,7 @@ fn installs(service: &Service, source: &Source<'_>) -> Vec<String> {
 fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
     let mut files: Vec<String> = Vec::new();
     let mut packages: Vec<String> = Vec::new();
-    let services = services
-        .iter()
-        .filter(|service| service.kind == ServiceKind::Python);
+    let services = services.iter().filter(|service| service.kind == ServiceKind::Python);
     let mut reason = None;
     for service in services {
         reason.get_or_insert_with(|| service.reason.clone());
@@ -113,17 +94,12 @@ fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
             packages.push("gunicorn".to_owned());
         }
         // dotCloud treated `name=1.2` like `name==1.2`.
-        let named = service
-            .requirements
-            .iter()
-            .map(|package| match package.split_once('=') {
-                Some((name, version))
-                    if !version.starts_with('=') && !name.ends_with(['<', '>', '!', '~']) =>
-                {
-                    format!("{name}=={version}")
-                }
-                _ => package.clone(),
-            });
+        let named = service.requirements.iter().map(|package| match package.split_once('=') {
+            Some((name, version)) if !version.starts_with('=') && !name.ends_with(['<', '>', '!', '~']) => {
+                format!("{name}=={version}")
+            }
+            _ => package.clone(),
+        });
         packages.extend(named);
     }
     let Some(reason) = reason else {
@@ -133,14 +109,8 @@ fn add_python(services: &[Service], source: &Source<'_>, draft: &mut Draft) {
     packages.sort();
     packages.dedup();
     draft.arrange("python3 -m venv .venv && ln -s .venv env", &reason);
-    let files: String = files
-        .iter()
-        .map(|file| format!(" -r {}", quoted(file)))
-        .collect();
-    let packages: String = packages
-        .iter()
-        .map(|package| format!(" {}", quoted(package)))
-        .collect();
+    let files: String = files.iter().map(|file| format!(" -r {}", quoted(file))).collect();
+    let packages: String = packages.iter().map(|package| format!(" {}", quoted(package))).collect();
     if !files.is_empty() || !packages.is_empty() {
         draft.prepare(format!(".venv/bin/pip install{files}{packages}"), &reason);
     }

@@ -16,9 +16,7 @@ pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {
         "REDIS" => REDIS,
         "MONGODB" => MONGODB,
         "SMTP" => {
-            return draft.warn(format!(
-                "{reason}: `{name}` sent mail: let the application use your own mail server"
-            ));
+            return draft.warn(format!("{reason}: `{name}` sent mail: let the application use your own mail server"));
         }
         _ => {
             return draft.warn(format!(
@@ -28,10 +26,7 @@ pub(super) fn add(service: &Service, kind: &str, draft: &mut Draft) {
     };
     let mut database = Database::new(name, plugin, reason);
     database.set_parts(&format!("{variable}_"), &["LOGIN", "PASSWORD"]);
-    database.set(
-        &format!("{variable}_URL"),
-        "{protocol}://{username}:{password}@{hostname}:{port}",
-    );
+    database.set(&format!("{variable}_URL"), "{protocol}://{username}:{password}@{hostname}:{port}");
     if plugin != REDIS && plugin != MONGODB {
         database.set(&format!("{variable}_DATABASE"), "{database}");
         draft.warn(format!(

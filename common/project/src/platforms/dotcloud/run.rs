@@ -14,12 +14,9 @@ use crate::platforms::{crontab, supervisord};
 /// Adds the instance types of a service.
 pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
     let public = service.public_ports();
-    let has_port =
-        !public.is_empty() || !(service.is_worker || service.kind == ServiceKind::Custom);
-    for (port, _) in service
-        .ports
-        .iter()
-        .filter(|(port, kind)| kind != "http" || public.first() != Some(&port.as_str()))
+    let has_port = !public.is_empty() || !(service.is_worker || service.kind == ServiceKind::Custom);
+    for (port, _) in
+        service.ports.iter().filter(|(port, kind)| kind != "http" || public.first() != Some(&port.as_str()))
     {
         draft.notice(format!(
             "{}: port `{port}` of `{}` is not reachable from outside: each type has one port, for HTTP",
@@ -32,9 +29,7 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
     }
     // The process that declares a port gets the requests.
     let is_server = |process: &Process| match &process.program {
-        Program::Shell(text) => {
-            text.contains("PORT") || text.contains("gunicorn") || text.contains("plackup")
-        }
+        Program::Shell(text) => text.contains("PORT") || text.contains("gunicorn") || text.contains("plackup"),
         Program::Files(_) | Program::Pages(_) | Program::Image(_) => true,
     };
     let first = all.iter().position(is_server).unwrap_or(0);
@@ -52,9 +47,7 @@ pub(super) fn add(service: &Service, source: &Source<'_>, draft: &mut Draft) {
         process.language = language(service);
         process.env.extend(variables(service));
         if service.kind != ServiceKind::Custom && source.is_recent_cluster() {
-            process
-                .keys
-                .insert("directory", service.directory.as_str().into());
+            process.keys.insert("directory", service.directory.as_str().into());
         }
         add_hooks(service, source, draft, &mut process, index == 0);
         draft.add_process(process);
@@ -99,10 +92,7 @@ fn server(service: &Service, source: &Source<'_>) -> Option<Program> {
     };
     let command = match service.kind {
         ServiceKind::Python => {
-            let (workers, limit) = (
-                option("uwsgi_processes", "4"),
-                option("uwsgi_harakiri", "60"),
-            );
+            let (workers, limit) = (option("uwsgi_processes", "4"), option("uwsgi_harakiri", "60"));
             format!("gunicorn --preload -w {workers} -t {limit} -b 0.0.0.0:$PORT wsgi:application")
         }
         ServiceKind::Ruby => {
@@ -120,19 +110,11 @@ fn server(service: &Service, source: &Source<'_>) -> Option<Program> {
 
 /// The programs that the service names itself, and those in its `supervisord.conf`.
 fn processes(service: &Service, source: &Source<'_>, draft: &mut Draft) -> Vec<Process> {
-    let directory = if service.kind == ServiceKind::Custom {
-        "~"
-    } else {
-        "~/current"
-    };
+    let directory = if service.kind == ServiceKind::Custom { "~" } else { "~/current" };
     let ports = service.public_ports();
-    let ports: String = ports
-        .iter()
-        .take(1)
-        .map(|port| format!("export PORT_{}=$PORT; ", port.to_ascii_uppercase()))
-        .collect();
-    let shell =
-        |command: &str| Program::Shell(format!("{ports}cd {directory} && {}", with_exec(command)));
+    let ports: String =
+        ports.iter().take(1).map(|port| format!("export PORT_{}=$PORT; ", port.to_ascii_uppercase())).collect();
+    let shell = |command: &str| Program::Shell(format!("{ports}cd {directory} && {}", with_exec(command)));
     let mut all = Vec::new();
     let has_no_server = server(service, source).is_none();
     if let Some(command) = service.text("process") {
@@ -180,30 +162,15 @@ fn language(service: &Service) -> Option<Language> {
 }
 
 /// In the order of a push: first the files with the variables, then the hook.
-fn add_hooks(
-    service: &Service,
-    source: &Source<'_>,
-    draft: &mut Draft,
-    process: &mut Process,
-    is_first: bool,
-) {
+fn add_hooks(service: &Service, source: &Source<'_>, draft: &mut Draft, process: &mut Process, is_first: bool) {
     let reason = &service.reason;
-    process.startup(
-        format!("ln -sfn {} current; mkdir -p data", service.directory),
-        reason,
-    );
-    process.startup(
-        "environment_file environment.json environment.yml environment.yaml",
-        reason,
-    );
+    process.startup(format!("ln -sfn {} current; mkdir -p data", service.directory), reason);
+    process.startup("environment_file environment.json environment.yml environment.yaml", reason);
     let default = format!("{}postinstall", service.base);
     let (file, command) = match service.text("postinstall") {
         Some(hook) => {
             let file = format!("{}{}", service.base, hook.trim_start_matches("./"));
-            (
-                file,
-                format!("(cd current && {})", program(hook, service, source)),
-            )
+            (file, format!("(cd current && {})", program(hook, service, source)))
         }
         None if source.has(&default) => {
             let command = "[ ! -x current/postinstall ] || (cd current && ./postinstall)";
@@ -230,13 +197,8 @@ fn add_fixed_port(service: &Service, source: &Source<'_>, draft: &mut Draft) {
     });
     for file in files {
         let text = (source.read)(file).unwrap_or_default();
-        let line = (1..)
-            .zip(text.lines())
-            .find(|(_, line)| line.contains("8080") && !line.contains("PORT"));
-        let server = draft
-            .processes
-            .last_mut()
-            .filter(|process| !process.is_worker && source.may_fix_port());
+        let line = (1..).zip(text.lines()).find(|(_, line)| line.contains("8080") && !line.contains("PORT"));
+        let server = draft.processes.last_mut().filter(|process| !process.is_worker && source.may_fix_port());
         if let Some((_, server)) = line.zip(server) {
             server.keys.insert("port", 8080.into());
         } else if let Some((number, _)) = line {

@@ -83,9 +83,7 @@ impl Service {
             None => return Err((line, format!("`{name}` needs a `type`"))),
         };
         let Some((kind, is_worker)) = parse_kind(&kind) else {
-            draft.notice(format!(
-                "{file}:{line}: `{name}` is left out: `{kind}` cannot run here"
-            ));
+            draft.notice(format!("{file}:{line}: `{name}` is left out: `{kind}` cannot run here"));
             return Ok(None);
         };
         let service = Self {
@@ -95,10 +93,7 @@ impl Service {
             directory: format!("code/{base}").trim_end_matches('/').to_owned(),
             base,
             reason: format!("{file}:{line}"),
-            texts: KEYS
-                .iter()
-                .filter_map(|key| Some((*key, node.get(key)?.text()?.to_owned())))
-                .collect(),
+            texts: KEYS.iter().filter_map(|key| Some((*key, node.get(key)?.text()?.to_owned()))).collect(),
             requirements: texts(node.get("requirements")),
             processes: pairs(node.get("processes")),
             ports: pairs(node.get("ports")),
@@ -116,11 +111,7 @@ impl Service {
     /// Reports what is not carried over.
     fn warn_unsupported(&self, file: &str, node: &Node, draft: &mut Draft) {
         let name = &self.name;
-        for entry in node
-            .entries()
-            .iter()
-            .filter(|entry| !KEYS.contains(&entry.key.as_str()))
-        {
+        for entry in node.entries().iter().filter(|entry| !KEYS.contains(&entry.key.as_str())) {
             if self.kind != ServiceKind::Custom && entry.key != "exclude_bundler_groups" {
                 draft.notice(format!(
                     "{file}:{}: `{}` of `{name}` had no effect on dotCloud, and has none here",
@@ -138,28 +129,18 @@ impl Service {
                 _ if key.ends_with("version") => {
                     "the newest version on the nodes is used, so old code may need changes"
                 }
-                _ if key.starts_with("uwsgi_") => {
-                    "it is an option of uWSGI, but gunicorn is used instead"
-                }
+                _ if key.starts_with("uwsgi_") => "it is an option of uWSGI, but gunicorn is used instead",
                 _ if key.starts_with("smtp_") => {
                     "there is no mail server on localhost: let the application use your own"
                 }
                 _ => "it is not carried over",
             };
-            draft.notice(format!(
-                "{file}:{line}: `{key}: {value}` of `{name}`: {reason}"
-            ));
+            draft.notice(format!("{file}:{line}: `{key}: {value}` of `{name}`: {reason}"));
         }
-        let environment = node
-            .get("environment")
-            .map(Node::entries)
-            .unwrap_or_default();
+        let environment = node.get("environment").map(Node::entries).unwrap_or_default();
         for entry in environment {
             let changed = entry.value.scalar().filter(|scalar| scalar.plain);
-            if let Some(text) = changed
-                .map(|scalar| &scalar.text)
-                .filter(|text| was_changed(text))
-            {
+            if let Some(text) = changed.map(|scalar| &scalar.text).filter(|text| was_changed(text)) {
                 draft.notice(format!(
                     "{file}:{}: `{}` stays `{text}`; dotCloud converted it to a boolean or a number",
                     entry.position.line, entry.key
@@ -183,15 +164,12 @@ impl Service {
 fn check(name: &str, node: &Node, line: u32) -> Result<(), LineError> {
     let is_allowed = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '_';
     if name.is_empty() || name.len() > 16 || !name.chars().all(is_allowed) {
-        let reason =
-            format!("`{name}` is not a valid name for a service: use up to 16 of a-z, 0-9 and _");
+        let reason = format!("`{name}` is not a valid name for a service: use up to 16 of a-z, 0-9 and _");
         return Err((line, reason));
     }
     if node.entries().is_empty() {
         let found = node.text().unwrap_or("nothing");
-        let reason = format!(
-            "`{name}` needs a mapping with a `type`, not `{found}`: put a space after each colon"
-        );
+        let reason = format!("`{name}` needs a mapping with a `type`, not `{found}`: put a space after each colon");
         return Err((line, reason));
     }
     for (key, is_list) in SHAPES {
@@ -212,13 +190,10 @@ fn check(name: &str, node: &Node, line: u32) -> Result<(), LineError> {
         return Err((line, reason));
     }
     let ports = pairs(node.get("ports"));
-    let mut invalid = ports
-        .iter()
-        .filter(|(_, kind)| !["http", "tcp", "udp"].contains(&kind.as_str()));
+    let mut invalid = ports.iter().filter(|(_, kind)| !["http", "tcp", "udp"].contains(&kind.as_str()));
     match invalid.next() {
         Some((port, kind)) => {
-            let reason =
-                format!("port `{port}` of `{name}` is `{kind}`, which is not http, tcp or udp");
+            let reason = format!("port `{port}` of `{name}` is `{kind}`, which is not http, tcp or udp");
             Err((line, reason))
         }
         None => Ok(()),
@@ -228,14 +203,10 @@ fn check(name: &str, node: &Node, line: u32) -> Result<(), LineError> {
 /// The service's part of the source, as a prefix of paths: empty, or `…/`.
 fn base(name: &str, node: &Node) -> Result<String, String> {
     let directory = node.get("approot").and_then(Node::text).unwrap_or(".");
-    let parts = directory
-        .split('/')
-        .filter(|part| !["", "."].contains(part));
+    let parts = directory.split('/').filter(|part| !["", "."].contains(part));
     let parts: Vec<&str> = parts.collect();
     if parts.contains(&"..") {
-        return Err(format!(
-            "the approot `{directory}` of `{name}` is outside the source"
-        ));
+        return Err(format!("the approot `{directory}` of `{name}` is outside the source"));
     }
     Ok(parts.iter().map(|part| format!("{part}/")).collect())
 }
@@ -256,13 +227,9 @@ fn is_empty(node: &Node) -> bool {
 }
 
 fn was_changed(text: &str) -> bool {
-    let is_word =
-        ["yes", "no", "on", "off", "true", "false"].contains(&text.to_ascii_lowercase().as_str());
-    let is_number = text
-        .bytes()
-        .all(|byte| byte.is_ascii_digit() || byte == b'.');
-    let is_short =
-        text.len() > 1 && (text.starts_with('0') || (text.contains('.') && text.ends_with('0')));
+    let is_word = ["yes", "no", "on", "off", "true", "false"].contains(&text.to_ascii_lowercase().as_str());
+    let is_number = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let is_short = text.len() > 1 && (text.starts_with('0') || (text.contains('.') && text.ends_with('0')));
     is_word || (is_number && is_short)
 }
 
@@ -313,10 +280,7 @@ fn guess_kind(name: &str, base: &str, source: &Source<'_>) -> &'static str {
 
 fn texts(node: Option<&Node>) -> Vec<String> {
     let items = node.map(Node::items).unwrap_or_default();
-    items
-        .iter()
-        .filter_map(|item| item.text().map(str::to_owned))
-        .collect()
+    items.iter().filter_map(|item| item.text().map(str::to_owned)).collect()
 }
 
 fn pairs(node: Option<&Node>) -> Vec<(String, String)> {
@@ -331,15 +295,9 @@ fn pairs(node: Option<&Node>) -> Vec<(String, String)> {
 /// Every value, named by its path of keys: `SERVICE_CONFIG_PORT`.
 fn variables(prefix: &str, node: &Node) -> BTreeMap<String, String> {
     // Builds do not send mail, and passwords must not appear in commands.
-    let entries = node
-        .entries()
-        .iter()
-        .filter(|entry| !entry.key.starts_with("smtp_"));
+    let entries = node.entries().iter().filter(|entry| !entry.key.starts_with("smtp_"));
     let entries = entries.flat_map(|entry| {
-        let name = format!(
-            "{prefix}_{}",
-            entry.key.to_ascii_uppercase().replace('-', "_")
-        );
+        let name = format!("{prefix}_{}", entry.key.to_ascii_uppercase().replace('-', "_"));
         match entry.value.text() {
             Some(text) => BTreeMap::from([(name, text.to_owned())]),
             None => variables(&name, &entry.value),

@@ -11,17 +11,13 @@ const PACKAGES: (&str, &str) = ("requirements.txt", "flask\npsycopg2\n");
 const APP: (&str, &str) = ("app.py", FLASK);
 
 fn deployed() -> Existing {
-    Existing {
-        generation: Generation::Second,
-        ..Existing::default()
-    }
+    Existing { generation: Generation::Second, ..Existing::default() }
 }
 
 /// D9
 #[test]
 fn dockerfile_in_a_folder_is_built_or_named() {
-    let staged =
-        "FROM python AS release\nCOPY app.py .\nVOLUME /data\nCMD serve\nFROM debian AS upload\n";
+    let staged = "FROM python AS release\nCOPY app.py .\nVOLUME /data\nCMD serve\nFROM debian AS upload\n";
     let files = [
         PACKAGES,
         APP,
@@ -32,53 +28,23 @@ fn dockerfile_in_a_folder_is_built_or_named() {
         ("docker/cache/rules", ""),
     ];
 
-    check_new(
-        &files,
-        &[
-            r#"build: {"dockerfile":"docker/dockerfile","target":"release"}"#,
-            r#"volumes: ["/data"]"#,
-        ],
-    );
-    assert_has(
-        &new_plan(&files, &[], &deployed()),
-        &["gunicorn", "--dockerfile=docker/dockerfile"],
-    );
+    check_new(&files, &[r#"build: {"dockerfile":"docker/dockerfile","target":"release"}"#, r#"volumes: ["/data"]"#]);
+    assert_has(&new_plan(&files, &[], &deployed()), &["gunicorn", "--dockerfile=docker/dockerfile"]);
 }
 
 #[test]
 fn equal_dockerfiles_are_a_choice_and_the_flag_is_never_ignored() {
-    let files = [
-        ("ops/a.Dockerfile", IMAGE),
-        ("ops/b.Dockerfile", IMAGE),
-        ("api/Dockerfile", IMAGE),
-        ("api/go.mod", ""),
-    ];
+    let files =
+        [("ops/a.Dockerfile", IMAGE), ("ops/b.Dockerfile", IMAGE), ("api/Dockerfile", IMAGE), ("api/go.mod", "")];
     let detect = |files: &[_], path| {
         let files = [files, &[PACKAGES, APP, ("--dockerfile", path)]].concat();
-        detect_with(
-            &files,
-            &[],
-            Approach::Dockerfile,
-            Some(&Existing::default()),
-        )
+        detect_with(&files, &[], Approach::Dockerfile, Some(&Existing::default()))
     };
 
-    assert_eq!(
-        detect(&files, "").unwrap().settings.dockerfile_choices,
-        ["ops/a.Dockerfile", "ops/b.Dockerfile"]
-    );
-    assert_has(
-        &detect(&files, "api/Dockerfile").unwrap().manifest,
-        &[r#"build: {"context":"api"}"#],
-    );
-    assert_has(
-        &detect(&files, "gone").unwrap_err().to_string(),
-        &["has no file gone"],
-    );
-    assert_has(
-        &detect(&[], "").unwrap().notices().concat(),
-        &["--dockerfile is ignored"],
-    );
+    assert_eq!(detect(&files, "").unwrap().settings.dockerfile_choices, ["ops/a.Dockerfile", "ops/b.Dockerfile"]);
+    assert_has(&detect(&files, "api/Dockerfile").unwrap().manifest, &[r#"build: {"context":"api"}"#]);
+    assert_has(&detect(&files, "gone").unwrap_err().to_string(), &["has no file gone"]);
+    assert_has(&detect(&[], "").unwrap().notices().concat(), &["--dockerfile is ignored"]);
 }
 
 #[test]
@@ -124,28 +90,14 @@ fn compose_services_in_a_folder_give_everything_but_samples() {
 /// D10
 #[test]
 fn service_with_the_published_image_decides_on_the_database() {
-    let code = (
-        "app.py",
-        "os.getenv('LEDGER_DBHOST')\nos.getenv('LEDGER_DBPASS')\n",
-    );
-    let with = |compose| {
-        [
-            PACKAGES,
-            code,
-            ("Dockerfile", IMAGE),
-            ("compose.yml", compose),
-        ]
-    };
+    let code = ("app.py", "os.getenv('LEDGER_DBHOST')\nos.getenv('LEDGER_DBPASS')\n");
+    let with = |compose| [PACKAGES, code, ("Dockerfile", IMAGE), ("compose.yml", compose)];
 
     check_new(
         &with(
             "services: {db: {image: postgres}, app: {image: 'acme/ledger:${TAG}', environment: [LEDGER_DBHOST=db, 'BOOKS=postgres://a:b@db/c']}}",
         ),
-        &[
-            r#"BOOKS: "postgres://{username}"#,
-            r#"LEDGER_DBPASS: "{password}""#,
-            "!does not run here",
-        ],
+        &[r#"BOOKS: "postgres://{username}"#, r#"LEDGER_DBPASS: "{password}""#, "!does not run here"],
     );
     check_new(
         &with("services: {app: {image: acme/ledger}}"),
@@ -156,16 +108,12 @@ fn service_with_the_published_image_decides_on_the_database() {
 /// D10
 #[test]
 fn web_address_does_not_get_the_url_of_the_database() {
-    let code = format!(
-        "{FLASK}FILMS = 'https://films.test/'\nos.getenv('FILM_DB_URL', FILMS)\nos.environ['DATABASE_URL']\n"
-    );
+    let code =
+        format!("{FLASK}FILMS = 'https://films.test/'\nos.getenv('FILM_DB_URL', FILMS)\nos.environ['DATABASE_URL']\n");
     let files = [PACKAGES, ("app.py", &code)];
 
     check(&files, &["is a PostgreSQL", "!FILM_DB_URL"]);
-    assert_has(
-        &plan_for(&files, &deployed()),
-        &["FILM_DB_URL is for a web address"],
-    );
+    assert_has(&plan_for(&files, &deployed()), &["FILM_DB_URL is for a web address"]);
 }
 
 /// The plan or the refusal of a new application with a compose file in a folder.
@@ -180,20 +128,12 @@ fn with_compose(file: &str, text: &str) -> String {
 #[test]
 fn broken_compose_file_is_refused_and_unread_parts_are_named() {
     for (file, text, expected) in [
-        (
-            "ops/compose.yml",
-            "services: [",
-            "refused: ops/compose.yml:1",
-        ),
+        ("ops/compose.yml", "services: [", "refused: ops/compose.yml:1"),
         ("ops/compose.yml.off", "services: [", "!refused"),
         ("ops/compose.yml.j2", "services: [", "!refused"),
         ("ops/compose.yml", "include: [a.yml]", "`include` is not"),
         ("ops/compose.yml", "web: {extends: a}", "`extends` is not"),
-        (
-            "ops/compose.yml",
-            "web: {build: ..}\ninit: {build: .., command: up, environment: [ROLE=a]}",
-            "its own ROLE",
-        ),
+        ("ops/compose.yml", "web: {build: ..}\ninit: {build: .., command: up, environment: [ROLE=a]}", "its own ROLE"),
     ] {
         assert_has(&with_compose(file, text), &[expected]);
     }
@@ -205,10 +145,7 @@ fn sample_passwords_and_open_logins_do_not_get_through() {
         ("command: up --password hunter2", "refused"),
         ("command: up ${PASSWORD:-hunter2}", "refused"),
         ("command: up --password ${PASSWORD} now", "!refused"),
-        (
-            "environment: [ROOTPASS=hunter2, ROOT_PW=hunter2, REQUIRE_LOGIN=false]",
-            "REQUIRE_LOGIN, ROOTPASS, ROOT_PW",
-        ),
+        ("environment: [ROOTPASS=hunter2, ROOT_PW=hunter2, REQUIRE_LOGIN=false]", "REQUIRE_LOGIN, ROOTPASS, ROOT_PW"),
     ] {
         let plan = with_compose("ops/compose.yml", &format!("web:\n  build: ..\n  {key}"));
 
@@ -218,10 +155,7 @@ fn sample_passwords_and_open_logins_do_not_get_through() {
 
 #[test]
 fn declared_dockerfile_beats_the_remembered_file() {
-    let existing = Existing {
-        dockerfile: Some("old".to_owned()),
-        ..deployed()
-    };
+    let existing = Existing { dockerfile: Some("old".to_owned()), ..deployed() };
     let fly = ("fly.toml", "[build]\ndockerfile = 'Dockerfile'");
     let plan = |more: &[_]| {
         let files = [more, &[("old", IMAGE), ("Dockerfile", IMAGE)]].concat();
@@ -230,20 +164,12 @@ fn declared_dockerfile_beats_the_remembered_file() {
 
     assert_has(&plan(&[]), &[r#""dockerfile":"old""#]);
     assert_has(&plan(&[fly]), &["build: {}"]);
-    assert_has(
-        &plan(&[fly, ("--dockerfile", "old")]),
-        &[r#""dockerfile":"old""#, "without --dockerfile"],
-    );
+    assert_has(&plan(&[fly, ("--dockerfile", "old")]), &[r#""dockerfile":"old""#, "without --dockerfile"]);
 }
 
 #[test]
 fn flag_without_a_path_does_not_turn_a_deployed_application_into_an_image() {
-    let files = [
-        PACKAGES,
-        APP,
-        ("ops/Dockerfile", IMAGE),
-        ("--dockerfile", ""),
-    ];
+    let files = [PACKAGES, APP, ("ops/Dockerfile", IMAGE), ("--dockerfile", "")];
 
     let project = detect_with(&files, &[], Approach::Dockerfile, Some(&deployed())).unwrap();
 
@@ -254,12 +180,7 @@ fn flag_without_a_path_does_not_turn_a_deployed_application_into_an_image() {
 #[track_caller]
 fn check_service(keys: &str, expected: &[&str]) {
     let compose = format!("services:\n  site: {{build: ., {keys}}}\n");
-    let files = [
-        PACKAGES,
-        APP,
-        ("Dockerfile", IMAGE),
-        ("compose.yml", &compose),
-    ];
+    let files = [PACKAGES, APP, ("Dockerfile", IMAGE), ("compose.yml", &compose)];
     check_new(&files, expected);
 }
 
@@ -303,13 +224,7 @@ fn image_without_its_local_django_settings_gets_a_secret_key() {
         ("shop/settings/base.py", base),
     ];
 
-    check_new(
-        &files,
-        &[
-            "SECRET_KEY is a generated secret",
-            "!DJANGO_SETTINGS_MODULE",
-        ],
-    );
+    check_new(&files, &["SECRET_KEY is a generated secret", "!DJANGO_SETTINGS_MODULE"]);
     assert_has(&new_plan(&files, &[], &deployed()), &["!SECRET_KEY"]);
 }
 
@@ -332,10 +247,7 @@ fn short_option_is_refused_only_with_a_password() {
 #[test]
 fn uploads_to_a_volume_give_no_warning_about_media() {
     let image = format!("{IMAGE}VOLUME /opt/ledger/store\n");
-    for (directory, expected) in [
-        ("store/", "!no volume keeps"),
-        ("scans/", "no volume keeps"),
-    ] {
+    for (directory, expected) in [("store/", "!no volume keeps"), ("scans/", "no volume keeps")] {
         let models = format!("scan = models.FileField(upload_to='{directory}')\n");
         let mut files = super::django("django", "INSTALLED_APPS = []\n");
         files.push(("Dockerfile", &image));

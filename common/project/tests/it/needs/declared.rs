@@ -7,10 +7,7 @@ use project::{Approach, Existing};
 use super::{FLASK, Files, assert_has, check, first_plan};
 use crate::projects::detect_with;
 
-const DOCKERFILE: (&str, &str) = (
-    "Dockerfile",
-    "FROM node:22\nWORKDIR /srv/notes\nCOPY . .\nCMD node main.js\n",
-);
+const DOCKERFILE: (&str, &str) = ("Dockerfile", "FROM node:22\nWORKDIR /srv/notes\nCOPY . .\nCMD node main.js\n");
 const PACKAGE: (&str, &str) = ("package.json", r#"{"main": "main.js"}"#);
 const RENDER: &str = "services:
   - type: worker
@@ -46,10 +43,7 @@ pub(super) fn new_plan(files: &Files<'_>, runtimes: &[RuntimeView], existing: &E
     let found = detect_with(files, runtimes, Approach::Best, Some(existing)).unwrap();
     let text = &found.manifest;
     manifest::parse(text).unwrap_or_else(|faults| panic!("{faults:?}\n{text}"));
-    format!(
-        "{text}\n{}",
-        [found.reasons(), found.notices()].concat().join("\n")
-    )
+    format!("{text}\n{}", [found.reasons(), found.notices()].concat().join("\n"))
 }
 
 #[track_caller]
@@ -61,28 +55,16 @@ pub(super) fn check_new(files: &Files<'_>, expected: &[&str]) {
 #[test]
 fn dockerfile_is_built_where_a_node_can_and_translated_with_a_notice_elsewhere() {
     let files = [DOCKERFILE, PACKAGE, ("main.js", "")];
-    let without_buildah = [RuntimeView {
-        plugin: "paasmaker.runtime.node".to_owned(),
-        version: "22.1.0".to_owned(),
-        nodes: 1,
-    }];
+    let without_buildah =
+        [RuntimeView { plugin: "paasmaker.runtime.node".to_owned(), version: "22.1.0".to_owned(), nodes: 1 }];
 
     check_new(&files, &["`web` is built as an image", "!not built"]);
     assert_has(
         &new_plan(&files, &without_buildah, &Existing::default()),
-        &[
-            "`web` runs `node main.js`",
-            "is not built as an image, because that takes a node with",
-        ],
+        &["`web` runs `node main.js`", "is not built as an image, because that takes a node with"],
     );
-    check(
-        &files,
-        &["`web` runs `node main.js`", "!is built as an image"],
-    );
-    assert_has(
-        &new_plan(&files, &[], &first_plan()),
-        &["`web` runs `node main.js`"],
-    );
+    check(&files, &["`web` runs `node main.js`", "!is built as an image"]);
+    assert_has(&new_plan(&files, &[], &first_plan()), &["`web` runs `node main.js`"]);
 }
 
 #[test]
@@ -95,11 +77,7 @@ fn paths_that_a_translation_would_keep_become_volumes() {
     );
     check_new(
         &with("new sqlite.Database('notes.db')"),
-        &[
-            "as an image",
-            "stores data in `/srv/notes/notes.db` (a guess)",
-            "!volumes:",
-        ],
+        &["as an image", "stores data in `/srv/notes/notes.db` (a guess)", "!volumes:"],
     );
 }
 
@@ -110,12 +88,7 @@ fn image_gets_the_database_and_the_variables_of_app_json() {
 
     check_new(
         &[DOCKERFILE, ("app.json", declared)],
-        &[
-            "as an image",
-            "`db` is a MongoDB",
-            "MOUNT: \"/api\"",
-            "MASTER is a generated secret",
-        ],
+        &["as an image", "`db` is a MongoDB", "MOUNT: \"/api\"", "MASTER is a generated secret"],
     );
 }
 
@@ -137,11 +110,7 @@ fn fly_gives_an_image_its_processes_port_and_volume() {
 
 #[test]
 fn render_gives_commands_variables_databases_and_the_disk() {
-    let files = [
-        ("render.yaml", RENDER),
-        ("requirements.txt", "flask"),
-        ("app.py", FLASK),
-    ];
+    let files = [("render.yaml", RENDER), ("requirements.txt", "flask"), ("app.py", FLASK)];
 
     check(
         &files,
@@ -167,24 +136,15 @@ fn render_gives_commands_variables_databases_and_the_disk() {
             "!is not read",
         ],
     );
-    assert_has(
-        &super::plan_for(&files, &first_plan()),
-        &["render.yaml is not read", "!mail.py"],
-    );
+    assert_has(&super::plan_for(&files, &first_plan()), &["render.yaml is not read", "!mail.py"]);
 }
 
 #[test]
 fn setting_overrides_the_version_in_a_file() {
     let mut existing = Existing::default();
-    existing.variables.insert(
-        "PAASMAKER_VERSIONS".to_owned(),
-        "Python 3.12, Node.js 22".to_owned(),
-    );
+    existing.variables.insert("PAASMAKER_VERSIONS".to_owned(), "Python 3.12, Node.js 22".to_owned());
 
-    let plan = super::plan_for(
-        &[(".nvmrc", "20"), ("package.json", "{}"), ("server.js", "")],
-        &existing,
-    );
+    let plan = super::plan_for(&[(".nvmrc", "20"), ("package.json", "{}"), ("server.js", "")], &existing);
 
     assert_has(&plan, &["PAASMAKER_VERSIONS: node, version 22"]);
 }
@@ -193,11 +153,7 @@ fn setting_overrides_the_version_in_a_file() {
 fn procfile_gives_the_commands_and_fly_the_disk() {
     let fly = "[env]\nSTORE = '/data/files'\n[processes]\napp = 'node other.js'\n[mounts]\ndestination = '/data'";
     check(
-        &[
-            ("package.json", "{}"),
-            ("Procfile", "web: node main.js"),
-            ("fly.toml", fly),
-        ],
+        &[("package.json", "{}"), ("Procfile", "web: node main.js"), ("fly.toml", fly)],
         &[
             "`web` runs `node main.js`",
             "stores data in `disk`",
@@ -214,10 +170,7 @@ fn railway_gives_commands_and_names_what_is_left_out() {
         "deploy": {"startCommand": "node out.js", "preDeployCommand": ["node up.js"], "numReplicas": 2, "cronSchedule": null}}"#;
 
     check(
-        &[
-            ("railway.json", railway),
-            ("package.json", r#"{"scripts": {"build": "x"}}"#),
-        ],
+        &[("railway.json", railway), ("package.json", r#"{"scripts": {"build": "x"}}"#)],
         &[
             "`npm run bundle`",
             "!run build",
@@ -239,14 +192,10 @@ fn broken_file_is_left_out_and_is_the_error_if_nothing_else_runs() {
     ] {
         let files = [(file, "a: ["), PACKAGE, ("main.js", "")];
 
-        let refusal =
-            detect_with(&files[..2], &[], Approach::Best, Some(&Existing::default())).unwrap_err();
+        let refusal = detect_with(&files[..2], &[], Approach::Best, Some(&Existing::default())).unwrap_err();
 
         assert_has(&refusal.to_string(), &[cause]);
-        let deployed = Existing {
-            generation: project::Generation::Second,
-            ..Existing::default()
-        };
+        let deployed = Existing { generation: project::Generation::Second, ..Existing::default() };
         let plan = super::plan_for(&files, &deployed);
         assert_has(&plan, &[cause, "`web` runs `node main.js`"]);
     }
@@ -254,20 +203,10 @@ fn broken_file_is_left_out_and_is_the_error_if_nothing_else_runs() {
 
 #[test]
 fn volumes_follow_the_last_stage_and_outlast_their_guess() {
-    let stages = (
-        "Dockerfile",
-        "FROM node AS build\nWORKDIR /build\nFROM node\nWORKDIR srv\nCMD node main.js\n",
-    );
-    let running = Existing {
-        volumes: ["/srv/data".to_owned()].into(),
-        ..Existing::default()
-    };
+    let stages = ("Dockerfile", "FROM node AS build\nWORKDIR /build\nFROM node\nWORKDIR srv\nCMD node main.js\n");
+    let running = Existing { volumes: ["/srv/data".to_owned()].into(), ..Existing::default() };
 
-    let plan = new_plan(
-        &[stages, PACKAGE, ("main.js", "multer({dest: 'uploads'})")],
-        &[],
-        &running,
-    );
+    let plan = new_plan(&[stages, PACKAGE, ("main.js", "multer({dest: 'uploads'})")], &[], &running);
 
     assert_has(&plan, &[r#"volumes: ["/srv/data","/srv/uploads"]"#]);
 }
@@ -275,43 +214,18 @@ fn volumes_follow_the_last_stage_and_outlast_their_guess() {
 #[test]
 fn path_outside_of_the_declared_volumes_gets_a_warning() {
     let dockerfile = format!("{}VOLUME /srv/notes/data\n", DOCKERFILE.1);
-    let with = |code| {
-        [
-            ("Dockerfile", dockerfile.as_str()),
-            PACKAGE,
-            ("main.js", code),
-        ]
-    };
+    let with = |code| [("Dockerfile", dockerfile.as_str()), PACKAGE, ("main.js", code)];
 
-    check_new(
-        &with("new sqlite.Database('notes.db')"),
-        &["as an image", "`notes.db`, which no volume keeps"],
-    );
-    check_new(
-        &with("new sqlite.Database('data/notes.db')"),
-        &["as an image", "!no volume keeps"],
-    );
+    check_new(&with("new sqlite.Database('notes.db')"), &["as an image", "`notes.db`, which no volume keeps"]);
+    check_new(&with("new sqlite.Database('data/notes.db')"), &["as an image", "!no volume keeps"]);
 }
 
 #[test]
 fn optional_driver_counts_if_the_dockerfile_installs_it() {
-    let project = (
-        "pyproject.toml",
-        "[project]\n[project.optional-dependencies]\nlive = [\"psycopg\"]\n",
-    );
-    let dockerfile = (
-        "Dockerfile",
-        "FROM python\nRUN pip install .[live]\nCMD python app.py\n",
-    );
+    let project = ("pyproject.toml", "[project]\n[project.optional-dependencies]\nlive = [\"psycopg\"]\n");
+    let dockerfile = ("Dockerfile", "FROM python\nRUN pip install .[live]\nCMD python app.py\n");
 
-    check_new(
-        &[
-            dockerfile,
-            project,
-            ("app.py", "os.environ['DATABASE_URL']"),
-        ],
-        &["`db` is a PostgreSQL"],
-    );
+    check_new(&[dockerfile, project, ("app.py", "os.environ['DATABASE_URL']")], &["`db` is a PostgreSQL"]);
 }
 
 #[test]
@@ -322,33 +236,19 @@ fn image_gets_the_data_directories_of_its_compose_service() {
     environment: [FILES=/var/uploads, DEBUG=1]
     volumes: ['${FILES:-./files}:/var/uploads', 'state:/state:rw', '.:/srv/notes', './conf:/conf', 'x.ini:/x.ini', 'log:/var/log/notes']
   other: {image: nginx, volumes: ['cache:/cache']}";
-    let files = [
-        DOCKERFILE,
-        PACKAGE,
-        ("main.js", "multer({dest: 'uploads'})"),
-        ("conf/a", ""),
-        ("compose.yml", compose),
-    ];
+    let files =
+        [DOCKERFILE, PACKAGE, ("main.js", "multer({dest: 'uploads'})"), ("conf/a", ""), ("compose.yml", compose)];
 
     check_new(
         &files,
-        &[
-            r#"volumes: ["/state","/var/uploads"]"#,
-            r#"FILES: "/var/uploads""#,
-            "!DEBUG",
-            "!no volume keeps",
-        ],
+        &[r#"volumes: ["/state","/var/uploads"]"#, r#"FILES: "/var/uploads""#, "!DEBUG", "!no volume keeps"],
     );
 }
 
 #[test]
 fn database_in_a_variable_of_the_image_gets_its_directory_as_a_volume() {
     let dockerfile = format!("{}ENV FILE=/data/notes.db\n", DOCKERFILE.1);
-    let files = [
-        ("Dockerfile", dockerfile.as_str()),
-        PACKAGE,
-        ("main.js", "new sqlite.Database('dev.db')"),
-    ];
+    let files = [("Dockerfile", dockerfile.as_str()), PACKAGE, ("main.js", "new sqlite.Database('dev.db')")];
 
     check_new(&files, &[r#"volumes: ["/data"]"#, "!dev.db"]);
 }
@@ -357,55 +257,34 @@ fn database_in_a_variable_of_the_image_gets_its_directory_as_a_volume() {
 fn dockerfile_that_another_platform_names_is_built() {
     let named = [
         ("fly.toml", "[build]\ndockerfile = 'docker/live'"),
-        (
-            "railway.json",
-            r#"{"build": {"dockerfilePath": "./docker/live"}}"#,
-        ),
+        ("railway.json", r#"{"build": {"dockerfilePath": "./docker/live"}}"#),
     ];
     for file in named {
         check_new(
-            &[
-                file,
-                PACKAGE,
-                ("main.js", ""),
-                ("docker/live", "FROM node\nVOLUME /data\nCMD node main.js"),
-            ],
-            &[
-                r#"build: {"dockerfile":"docker/live"}"#,
-                r#"volumes: ["/data"]"#,
-                "!not carried over",
-            ],
+            &[file, PACKAGE, ("main.js", ""), ("docker/live", "FROM node\nVOLUME /data\nCMD node main.js")],
+            &[r#"build: {"dockerfile":"docker/live"}"#, r#"volumes: ["/data"]"#, "!not carried over"],
         );
     }
 }
 
 #[test]
 fn required_variables_of_app_json_get_their_database_or_a_question() {
-    let declared = r#"{"env": {"MONGODB_URI": {"value": "", "required": true}, "PHRASE": {"value": "", "required": true}}}"#;
+    let declared =
+        r#"{"env": {"MONGODB_URI": {"value": "", "required": true}, "PHRASE": {"value": "", "required": true}}}"#;
     let package = r#"{"main": "main.js", "dependencies": {"mongodb": "6"}}"#;
 
     check(
-        &[
-            ("app.json", declared),
-            ("package.json", package),
-            ("main.js", "read('MONGODB_URI')"),
-        ],
+        &[("app.json", declared), ("package.json", package), ("main.js", "read('MONGODB_URI')")],
         &["is a MongoDB", "ask PHRASE app.json:1", "!ask MONGODB_URI"],
     );
 }
 
 #[test]
 fn dockerfile_is_built_instead_of_the_published_image_of_the_project() {
-    let compose = (
-        "compose.yml",
-        "services: {app: {image: someone/my-shop:1, volumes: ['./storage:/storage']}}",
-    );
+    let compose = ("compose.yml", "services: {app: {image: someone/my-shop:1, volumes: ['./storage:/storage']}}");
 
     check_new(
-        &[
-            ("Dockerfile", "FROM debian AS build\nFROM debian\nCMD serve"),
-            compose,
-        ],
+        &[("Dockerfile", "FROM debian AS build\nFROM debian\nCMD serve"), compose],
         &["as an image", r#"volumes: ["/storage"]"#],
     );
 }

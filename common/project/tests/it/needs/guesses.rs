@@ -12,10 +12,7 @@ fn debug_mode_is_turned_off_in_the_spelling_of_its_default() {
         ("os.getenv('DEBUG', 'True')", ""),
     ] {
         check(
-            &[
-                ("requirements.txt", ""),
-                ("server.py", &format!("DEBUG = {code}\n")),
-            ],
+            &[("requirements.txt", ""), ("server.py", &format!("DEBUG = {code}\n"))],
             &[&format!("DEBUG is `{off}` (a guess)")],
         );
     }
@@ -24,23 +21,12 @@ fn debug_mode_is_turned_off_in_the_spelling_of_its_default() {
 /// D5
 #[test]
 fn file_in_an_unknown_directory_is_left_to_the_first_start() {
-    let files = |code| {
-        [
-            ("package.json", r#"{"main": "main.js"}"#),
-            ("main.js", code),
-        ]
-    };
+    let files = |code| [("package.json", r#"{"main": "main.js"}"#), ("main.js", code)];
     let unknown = files("open({filename: app.tmpPath('db.sqlite3')})");
 
     check(&unknown, &["!stores data"]);
-    check(
-        &files("new Database('db.sqlite3')"),
-        &["stores data in `db.sqlite3` (a guess)"],
-    );
-    assert_has(
-        &plan_for(&unknown, &first_plan()),
-        &["stores data in `db.sqlite3`", "PAASMAKER_PLAN: \"on\""],
-    );
+    check(&files("new Database('db.sqlite3')"), &["stores data in `db.sqlite3` (a guess)"]);
+    assert_has(&plan_for(&unknown, &first_plan()), &["stores data in `db.sqlite3`", "PAASMAKER_PLAN: \"on\""]);
 }
 
 /// D7
@@ -49,56 +35,30 @@ fn optional_driver_means_no_database() {
     let project = "[project]\ndependencies = [\"flask\"]\n[project.optional-dependencies]\npostgres = [\"psycopg\"]\n";
     let code = format!("{FLASK}url = os.getenv('DATABASE_URL')\n");
 
-    check(
-        &[("pyproject.toml", project), ("app.py", &code)],
-        &["!PostgreSQL"],
-    );
+    check(&[("pyproject.toml", project), ("app.py", &code)], &["!PostgreSQL"]);
 }
 
 /// D7
 #[test]
 fn database_is_connected_completely_or_named_as_missing() {
-    let package = (
-        "package.json",
-        r#"{"main": "main.js", "dependencies": {"pg": "8"}}"#,
-    );
+    let package = ("package.json", r#"{"main": "main.js", "dependencies": {"pg": "8"}}"#);
     let host = "const {DB_HOST, DB_PORT} = process.env\n";
     let whole = format!("{host}const {{DB_USER, DB_PASSWORD, DB_CLIENT}} = process.env\n");
 
     check(&[package, ("main.js", &whole)], &["`db` is a PostgreSQL"]);
-    check(
-        &[package, ("main.js", host)],
-        &["PGUSER: \"{username}\"", "PGPASSWORD"],
-    );
-    let mysql = (
-        "package.json",
-        r#"{"main": "main.js", "dependencies": {"mysql2": "3"}}"#,
-    );
+    check(&[package, ("main.js", host)], &["PGUSER: \"{username}\"", "PGPASSWORD"]);
+    let mysql = ("package.json", r#"{"main": "main.js", "dependencies": {"mysql2": "3"}}"#);
     check(
         &[mysql, ("main.js", host)],
-        &[
-            "!is a MySQL",
-            "no variable is known to take its password",
-            "pm service create My-shop mysql --plugin mysql",
-        ],
+        &["!is a MySQL", "no variable is known to take its password", "pm service create My-shop mysql --plugin mysql"],
     );
     check(
-        &[
-            package,
-            ("main.js", &whole),
-            (".env.example", "DB_CLIENT=better-sqlite3"),
-        ],
+        &[package, ("main.js", &whole), (".env.example", "DB_CLIENT=better-sqlite3")],
         &["!is a PostgreSQL", "DB_CLIENT chooses SQLite"],
     );
+    check(&[("index.php", "<?php new mysqli('localhost');")], &["index.php has a driver for MySQL"]);
     check(
-        &[("index.php", "<?php new mysqli('localhost');")],
-        &["index.php has a driver for MySQL"],
-    );
-    check(
-        &[
-            ("go.mod", "module a\nrequire github.com/jackc/pgx/v5 v5.7.0"),
-            ("main.go", "package main\nfunc main() {}"),
-        ],
+        &[("go.mod", "module a\nrequire github.com/jackc/pgx/v5 v5.7.0"), ("main.go", "package main\nfunc main() {}")],
         &["go.mod has a driver for PostgreSQL"],
     );
 }
@@ -106,14 +66,8 @@ fn database_is_connected_completely_or_named_as_missing() {
 /// D9
 #[test]
 fn django_without_a_key_gets_one() {
-    check(
-        &django("Django", "DEBUG = False\n"),
-        &["generate SECRET_KEY", "or os.getenv(\\\"SECRET_KEY"],
-    );
-    check(
-        &django("Django", "SECRET_KEY = 'its own'\n"),
-        &["!generate SECRET_KEY"],
-    );
+    check(&django("Django", "DEBUG = False\n"), &["generate SECRET_KEY", "or os.getenv(\\\"SECRET_KEY"]);
+    check(&django("Django", "SECRET_KEY = 'its own'\n"), &["!generate SECRET_KEY"]);
 }
 
 /// X6
@@ -127,21 +81,9 @@ fn prisma_gets_the_commands_of_its_major_version() {
         ("prisma.config.ts", "process.env['DATABASE_URL']"),
     ];
 
-    check(
-        &files,
-        &[
-            "prisma contract emit",
-            "prisma db init",
-            "!prisma generate",
-            "!db push",
-            "`db` is a PostgreSQL",
-        ],
-    );
+    check(&files, &["prisma contract emit", "prisma db init", "!prisma generate", "!db push", "`db` is a PostgreSQL"]);
     files.push(("migrations/app/1_start/migration.json", ""));
-    check(
-        &files,
-        &["prisma contract emit", "prisma db migrate", "!db init"],
-    );
+    check(&files, &["prisma contract emit", "prisma db migrate", "!db init"]);
 }
 
 /// X7
@@ -171,25 +113,14 @@ fn each_database_of_rails_gets_a_service() {
 fn phoenix_and_spring_get_their_databases_by_convention() {
     check(
         &[("mix.exs", "{:phoenix, 1}, {:ecto_sql, 1}, {:postgrex, 1}")],
-        &[
-            "`db` is a PostgreSQL",
-            "mix ecto.migrate",
-            "generate SECRET_KEY_BASE",
-            "PHX_HOST",
-        ],
+        &["`db` is a PostgreSQL", "mix ecto.migrate", "generate SECRET_KEY_BASE", "PHX_HOST"],
     );
     check(
         &[("pom.xml", "org.springframework.boot org.postgresql")],
-        &[
-            "SPRING_DATASOURCE_URL: \"jdbc:postgresql://{hostname}",
-            "SPRING_DATASOURCE_PASSWORD",
-        ],
+        &["SPRING_DATASOURCE_URL: \"jdbc:postgresql://{hostname}", "SPRING_DATASOURCE_PASSWORD"],
     );
     check(
-        &[(
-            "pom.xml",
-            "org.springframework.boot org.postgresql com.h2database",
-        )],
+        &[("pom.xml", "org.springframework.boot org.postgresql com.h2database")],
         &["!is a PostgreSQL", "has a driver for PostgreSQL"],
     );
 }
@@ -200,23 +131,11 @@ fn usual_variable_leads_to_the_database_and_a_similar_one_does_not() {
     let module = ("go.mod", "module a\nrequire github.com/lib/pq v1.10.0");
 
     check(
-        &[
-            (
-                "package.json",
-                r#"{"main": "main.js", "dependencies": {"pg": "8"}}"#,
-            ),
-            ("main.js", code),
-        ],
+        &[("package.json", r#"{"main": "main.js", "dependencies": {"pg": "8"}}"#), ("main.js", code)],
         &["by DATABASE_URL, DIRECT_DATABASE_URL (a guess)"],
     );
     check(
-        &[
-            module,
-            (
-                "main.go",
-                "package main\nfunc main() { os.Getenv(\"DATABASE_URL\") }",
-            ),
-        ],
+        &[module, ("main.go", "package main\nfunc main() { os.Getenv(\"DATABASE_URL\") }")],
         &["`db` is a PostgreSQL"],
     );
 }
@@ -235,21 +154,18 @@ fn base_url_with_an_empty_default_stays_unset() {
 
 #[test]
 fn variables_that_a_schema_requires_are_asked_for() {
-    let schema =
-        "createEnv({server: {\nPARTNER_ID: z.string(),\nREGION: z.string().optional(),\n}})";
+    let schema = "createEnv({server: {\nPARTNER_ID: z.string(),\nREGION: z.string().optional(),\n}})";
 
     check(
-        &[
-            ("package.json", r#"{"main": "env.js"}"#),
-            ("env.js", schema),
-        ],
+        &[("package.json", r#"{"main": "env.js"}"#), ("env.js", schema)],
         &["ask PARTNER_ID env.js:2", "!ask REGION"],
     );
 }
 
 #[test]
 fn strapi_gets_its_secrets_and_keeps_its_own_database_file() {
-    let package = r#"{"scripts": {"start": "strapi start"}, "dependencies": {"@strapi/strapi": "5", "better-sqlite3": "12"}}"#;
+    let package =
+        r#"{"scripts": {"start": "strapi start"}, "dependencies": {"@strapi/strapi": "5", "better-sqlite3": "12"}}"#;
     let database = "url: env('DATABASE_URL'),\nfilename: env('DATABASE_FILENAME', '.tmp/data.db'),";
 
     check(
@@ -260,14 +176,9 @@ fn strapi_gets_its_secrets_and_keeps_its_own_database_file() {
 
 #[test]
 fn variable_of_an_existing_service_is_not_asked_for() {
-    let files = [
-        ("package.json", r#"{"main": "env.js"}"#),
-        ("env.js", "DATABASE_URL: z.string(),"),
-    ];
-    let running = project::Existing {
-        service_variables: ["DATABASE_URL".to_owned()].into(),
-        ..project::Existing::default()
-    };
+    let files = [("package.json", r#"{"main": "env.js"}"#), ("env.js", "DATABASE_URL: z.string(),")];
+    let running =
+        project::Existing { service_variables: ["DATABASE_URL".to_owned()].into(), ..project::Existing::default() };
 
     assert_has(&plan_for(&files, &running), &["!ask DATABASE_URL"]);
 }
@@ -279,12 +190,8 @@ fn key_of_a_dictionary_is_not_the_directory_of_a_database() {
         ("form.get(\"shelf\")", "!shelf/books.db"),
         ("'shelf'", "shelf/books.db"),
     ] {
-        let code =
-            format!("{FLASK}import sqlite3\nbooks = os.path.join({directory}, 'books.db')\n");
+        let code = format!("{FLASK}import sqlite3\nbooks = os.path.join({directory}, 'books.db')\n");
 
-        check(
-            &[("requirements.txt", "flask"), ("app.py", &code)],
-            &[expected],
-        );
+        check(&[("requirements.txt", "flask"), ("app.py", &code)], &[expected]);
     }
 }

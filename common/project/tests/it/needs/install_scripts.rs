@@ -2,10 +2,8 @@
 
 use super::{assert_has, check, first_plan, plan_for};
 
-const PACKAGE: (&str, &str) = (
-    "package.json",
-    r#"{"scripts": {"prepare": "husky", "postinstall": "patch-package", "start": "node server.js"}}"#,
-);
+const PACKAGE: (&str, &str) =
+    ("package.json", r#"{"scripts": {"prepare": "husky", "postinstall": "patch-package", "start": "node server.js"}}"#);
 const LOCK: (&str, &str) = ("package-lock.json", "{}");
 
 #[test]
@@ -31,12 +29,6 @@ fn changed_patch_renews_the_cache() {
 
 #[test]
 fn scripts_that_the_installation_skips_do_not_run() {
-    check(
-        &[PACKAGE, LOCK, (".npmrc", "ignore-scripts = true\r\n")],
-        &["!CACHE_HIT"],
-    );
-    check(
-        &[PACKAGE, ("yarn.lock", "\n__metadata:\n  version: 8\n")],
-        &["yarn run postinstall", "!run prepare"],
-    );
+    check(&[PACKAGE, LOCK, (".npmrc", "ignore-scripts = true\r\n")], &["!CACHE_HIT"]);
+    check(&[PACKAGE, ("yarn.lock", "\n__metadata:\n  version: 8\n")], &["yarn run postinstall", "!run prepare"]);
 }

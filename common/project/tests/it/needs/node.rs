@@ -5,14 +5,8 @@ use crate::projects::launch_command;
 
 /// A `package.json` that starts `server.js`, with these packages and further scripts.
 fn package(names: &str, scripts: &str) -> String {
-    let names: Vec<String> = names
-        .split(' ')
-        .map(|name| format!("\"{name}\": \"*\""))
-        .collect();
-    format!(
-        r#"{{"dependencies": {{{}}}, "scripts": {{{scripts} "start": "node server.js"}}}}"#,
-        names.join(", ")
-    )
+    let names: Vec<String> = names.split(' ').map(|name| format!("\"{name}\": \"*\"")).collect();
+    format!(r#"{{"dependencies": {{{}}}, "scripts": {{{scripts} "start": "node server.js"}}}}"#, names.join(", "))
 }
 
 #[test]
@@ -21,63 +15,29 @@ fn each_tool_migrates_before_the_release() {
         (
             "prisma",
             &[
-                (
-                    "prisma/schema.prisma",
-                    "datasource db {\n provider = \"postgresql\"\n}",
-                ),
+                ("prisma/schema.prisma", "datasource db {\n provider = \"postgresql\"\n}"),
                 ("prisma/migrations/1/migration.sql", ""),
             ],
             "prisma migrate deploy",
         ),
-        (
-            "drizzle-kit",
-            &[
-                ("drizzle.config.ts", ""),
-                ("drizzle/meta/_journal.json", ""),
-            ],
-            "drizzle-kit migrate",
-        ),
+        ("drizzle-kit", &[("drizzle.config.ts", ""), ("drizzle/meta/_journal.json", "")], "drizzle-kit migrate"),
         (
             "knex",
-            &[
-                ("knexfile.js", "development: {}, production: {}"),
-                ("migrations/1.js", ""),
-            ],
+            &[("knexfile.js", "development: {}, production: {}"), ("migrations/1.js", "")],
             "--knexfile knexfile.js` runs",
         ),
-        (
-            "knex",
-            &[("knexfile.js", "development: {}"), ("migrations/1.js", "")],
-            "--env development",
-        ),
-        (
-            "sequelize",
-            &[
-                ("config/config.js", ""),
-                ("migrations/1.js", "queryInterface"),
-            ],
-            "sequelize-cli db:migrate",
-        ),
+        ("knex", &[("knexfile.js", "development: {}"), ("migrations/1.js", "")], "--env development"),
+        ("sequelize", &[("config/config.js", ""), ("migrations/1.js", "queryInterface")], "sequelize-cli db:migrate"),
         (
             "typeorm",
-            &[
-                ("src/data-source.ts", "new DataSource({})"),
-                ("src/migrations/1.ts", ""),
-            ],
+            &[("src/data-source.ts", "new DataSource({})"), ("src/migrations/1.ts", "")],
             "migration:run -d src/data-source.ts",
         ),
-        (
-            "node-pg-migrate",
-            &[("migrations/1.js", "")],
-            "node-pg-migrate up",
-        ),
+        ("node-pg-migrate", &[("migrations/1.js", "")], "node-pg-migrate up"),
     ];
     for (tool, own, command) in tools {
         let json = package(&format!("{tool} pg"), "");
-        let usual = [
-            ("package.json", json.as_str()),
-            ("server.js", "connect(process.env.DATABASE_URL)\n"),
-        ];
+        let usual = [("package.json", json.as_str()), ("server.js", "connect(process.env.DATABASE_URL)\n")];
         check(&[&usual, own].concat(), &[command, "is a PostgreSQL"]);
     }
 }
@@ -88,21 +48,11 @@ fn a_script_migrates_only_if_it_does_nothing_else() {
         ("knex migrate:latest", "npm run migrate"),
         ("npm run wipe && knex migrate:latest", "!npm run migrate"),
         ("knex migrate:latest --env staging", "!npm run migrate"),
-        (
-            "knex migrate:rollback && knex migrate:latest",
-            "!npm run migrate",
-        ),
+        ("knex migrate:rollback && knex migrate:latest", "!npm run migrate"),
     ] {
-        let json = package(
-            "knex pg",
-            &format!(r#""migrate": "{script}", "wipe": "knex migrate:rollback","#),
-        );
+        let json = package("knex pg", &format!(r#""migrate": "{script}", "wipe": "knex migrate:rollback","#));
         check(
-            &[
-                ("package.json", &json),
-                ("knexfile.js", "process.env.DATABASE_URL"),
-                ("migrations/1.js", ""),
-            ],
+            &[("package.json", &json), ("knexfile.js", "process.env.DATABASE_URL"), ("migrations/1.js", "")],
             &[expected],
         );
     }
@@ -113,10 +63,7 @@ fn a_variable_for_tests_never_leads_to_the_database() {
     let server = "const { PGHOST, PGUSER } = process.env\nconnect(process.env.TEST_DATABASE_URL)\n";
     check(
         &[("package.json", &package("pg", "")), ("server.js", server)],
-        &[
-            "by PGDATABASE, PGHOST, PGPASSWORD, PGPORT, PGUSER",
-            "!TEST_DATABASE_URL:",
-        ],
+        &["by PGDATABASE, PGHOST, PGPASSWORD, PGPORT, PGUSER", "!TEST_DATABASE_URL:"],
     );
 }
 
@@ -137,10 +84,7 @@ fn express_gets_mongodb_redis_its_port_and_its_uploads() {
     let server = "mongoose.connect(process.env.DB_URL)\nnew Redis(process.env.REDIS_URL)
 multer({ dest: 'public/uploads' })\nsession({ secret: process.env.SESSION_SECRET })\nconst port = 3000;\napp.listen(port)\n";
     check(
-        &[
-            ("package.json", &package("express mongoose ioredis", "")),
-            ("server.js", server),
-        ],
+        &[("package.json", &package("express mongoose ioredis", "")), ("server.js", server)],
         &[
             "its MongoDB by DB_URL",
             "`cache` is a Redis",
@@ -154,60 +98,28 @@ multer({ dest: 'public/uploads' })\nsession({ secret: process.env.SESSION_SECRET
 #[test]
 fn an_example_gives_only_values_that_suit_production() {
     let server = "const { CURRENCY, SKIP_LOGIN, MAPS_KEY, APP_URL } = process.env\n";
-    let example =
-        "CURRENCY=EUR\nSKIP_LOGIN=true\nMAPS_KEY=your-key\nAPP_URL=http://localhost:3000\n";
+    let example = "CURRENCY=EUR\nSKIP_LOGIN=true\nMAPS_KEY=your-key\nAPP_URL=http://localhost:3000\n";
     check(
-        &[
-            ("package.json", &package("express", "")),
-            ("server.js", server),
-            (".env.example", example),
-        ],
-        &[
-            "are used for CURRENCY\n",
-            "may need MAPS_KEY, SKIP_LOGIN",
-            "${{app.url}}",
-            "!your-key",
-        ],
+        &[("package.json", &package("express", "")), ("server.js", server), (".env.example", example)],
+        &["are used for CURRENCY\n", "may need MAPS_KEY, SKIP_LOGIN", "${{app.url}}", "!your-key"],
     );
 }
 
 #[test]
 fn each_framework_runs_its_server_for_production() {
     for (name, own, expected) in [
-        (
-            "@sveltejs/kit",
-            (
-                "svelte.config.js",
-                "import adapter from '@sveltejs/adapter-auto'",
-            ),
-            "`node build`",
-        ),
+        ("@sveltejs/kit", ("svelte.config.js", "import adapter from '@sveltejs/adapter-auto'"), "`node build`"),
         ("nuxt", ("nuxt.config.ts", ""), ".output/server/index.mjs"),
         ("next", ("next.config.js", ""), "`next start`"),
-        (
-            "@react-router/serve",
-            ("react-router.config.ts", ""),
-            "react-router-serve",
-        ),
-        (
-            "@astrojs/node",
-            ("astro.config.mjs", ""),
-            "dist/server/entry.mjs",
-        ),
+        ("@react-router/serve", ("react-router.config.ts", ""), "react-router-serve"),
+        ("@astrojs/node", ("astro.config.mjs", ""), "dist/server/entry.mjs"),
         ("@nestjs/core", ("ormconfig.ts", ""), "dist/src/main.js"),
     ] {
-        let json = format!(
-            r#"{{"dependencies": {{"{name}": "*", "vite": "*"}}, "scripts": {{"build": "nest build"}}}}"#
-        );
+        let json =
+            format!(r#"{{"dependencies": {{"{name}": "*", "vite": "*"}}, "scripts": {{"build": "nest build"}}}}"#);
         check(&[("package.json", &json), own], &[expected]);
     }
-    check(
-        &[
-            ("requirements.txt", "streamlit"),
-            ("app.py", "import streamlit as st"),
-        ],
-        &["streamlit run app.py"],
-    );
+    check(&[("requirements.txt", "streamlit"), ("app.py", "import streamlit as st")], &["streamlit run app.py"]);
 }
 
 #[test]
@@ -219,20 +131,13 @@ fn a_monorepo_with_a_compose_file_is_offered_that() {
         ("api/Dockerfile", "FROM node".to_owned()),
         ("web/Dockerfile", "FROM node".to_owned()),
     ];
-    check(
-        &files.each_ref().map(|(path, text)| (*path, text.as_str())),
-        &["--compose"],
-    );
+    check(&files.each_ref().map(|(path, text)| (*path, text.as_str())), &["--compose"]);
 }
 
 #[test]
 fn committed_packages_are_installed_again() {
     let json = package("express", "");
-    let files = [
-        ("package.json", json.as_str()),
-        ("node_modules/a/index.js", ""),
-        (".gitignore", "node_modules"),
-    ];
+    let files = [("package.json", json.as_str()), ("node_modules/a/index.js", ""), (".gitignore", "node_modules")];
     check(&files[..2], &["rm -rf node_modules"]);
     check(&files, &["!rm -rf"]);
 }
@@ -255,31 +160,18 @@ open(path.join(dataDir, 'shop.sqlite'))\nstore({ dir, db: 'sessions.sqlite' })\n
 #[test]
 fn an_application_that_listens_only_in_development_is_served() {
     let server = "\nif (process.env.NODE_ENV !== 'production') {\n  app.listen(3000)\n}\nmodule.exports = app\n";
-    check(
-        &[
-            ("package.json", &package("express", "")),
-            ("server.js", server),
-        ],
-        &["PORT)' ./server.js", "!port 3000"],
-    );
+    check(&[("package.json", &package("express", "")), ("server.js", server)], &["PORT)' ./server.js", "!port 3000"]);
 }
 
 #[test]
 fn a_configuration_only_for_development_is_completed() {
     let json = package("sequelize pg", "");
     let development = r#"{"development": {"host": "127.0.0.1", "dialect": "postgres"}"#;
-    for (rest, expected) in [
-        ("}", "all.production ="),
-        (
-            r#", "production": {"use_env_variable": "DATABASE_URL"}}"#,
-            "!all.production",
-        ),
-    ] {
+    for (rest, expected) in
+        [("}", "all.production ="), (r#", "production": {"use_env_variable": "DATABASE_URL"}}"#, "!all.production")]
+    {
         check(
-            &[
-                ("package.json", &json),
-                ("config/config.json", &format!("{development}{rest}")),
-            ],
+            &[("package.json", &json), ("config/config.json", &format!("{development}{rest}"))],
             &[expected, "is a PostgreSQL"],
         );
     }
@@ -291,19 +183,14 @@ fn credentials_and_addresses_go_only_where_they_belong() {
 const login = process.env.AUTH_URL || 'https://login.acme.com'\nconst salt = process.env.PASSWORD_SALT || 'old'\n";
     check(
         &[("package.json", &package("pg", "")), ("server.js", server)],
-        &[
-            "by DATABASE_URL",
-            "!NEXT_PUBLIC",
-            "!AUTH_URL",
-            "!{password}",
-            "!SALT is",
-        ],
+        &["by DATABASE_URL", "!NEXT_PUBLIC", "!AUTH_URL", "!{password}", "!SALT is"],
     );
 }
 
 #[test]
 fn imports_in_another_letter_case_get_links() {
-    let server = "require('./routes/Users')\nrequire('./Models/user.js')\nrequire('./routes/users')\nrequire('./none')\n";
+    let server =
+        "require('./routes/Users')\nrequire('./Models/user.js')\nrequire('./routes/users')\nrequire('./none')\n";
     check(
         &[
             ("package.json", &package("express", "")),
@@ -311,11 +198,7 @@ fn imports_in_another_letter_case_get_links() {
             ("routes/users.js", ""),
             ("models/user.js", ""),
         ],
-        &[
-            "ln -s -- users.js routes/Users.js",
-            "ln -s -- models Models",
-            "!none",
-        ],
+        &["ln -s -- users.js routes/Users.js", "ln -s -- models Models", "!none"],
     );
 }
 
@@ -323,11 +206,7 @@ fn imports_in_another_letter_case_get_links() {
 fn the_variable_for_an_sqlite_file_gets_a_kept_one() {
     let server = "import Database from 'better-sqlite3'\nnew Database(process.env.DATABASE_URL)\n";
     let json = package("better-sqlite3", "");
-    let files = [
-        ("package.json", json.as_str()),
-        ("server.js", server),
-        (".env.example", "DATABASE_URL=local.db"),
-    ];
+    let files = [("package.json", json.as_str()), ("server.js", server), (".env.example", "DATABASE_URL=local.db")];
     check(&files[..2], &["data in `database.sqlite`"]);
     check(&files, &["data in `local.db`"]);
 }
@@ -342,89 +221,52 @@ fn a_pool_on_localhost_and_its_schema_are_reported() {
             ("tables.sql", "CREATE TABLE a ()"),
             ("pnpm-lock.yaml", ""),
         ],
-        &[
-            "server.js:2 connects to localhost",
-            "tables.sql: it creates the tables",
-            "--no-frozen-lockfile",
-        ],
+        &["server.js:2 connects to localhost", "tables.sql: it creates the tables", "--no-frozen-lockfile"],
     );
 }
 
 #[test]
 fn a_script_with_the_tables_runs_unless_the_application_imports_it() {
-    let seed = (
-        "db/seed.js",
-        "query(`CREATE TABLE a ()`, process.env.DATABASE_URL)",
-    );
+    let seed = ("db/seed.js", "query(`CREATE TABLE a ()`, process.env.DATABASE_URL)");
     for (driver, server, expected) in [
         ("pg", "", "db/seed.js: it creates the tables"),
         ("pg", "require('./db/seed')", "!seed.js"),
         ("mysql2", "", "-- node ./db/seed.js`"),
     ] {
-        check(
-            &[
-                ("package.json", &package(driver, "")),
-                ("server.js", server),
-                seed,
-            ],
-            &[expected],
-        );
+        check(&[("package.json", &package(driver, "")), ("server.js", server), seed], &[expected]);
     }
 }
 
 #[test]
 fn nothing_in_a_build_or_a_release_waits_for_an_answer() {
     check(
-        &[
-            ("package.json", &package("drizzle-kit", "")),
-            ("drizzle.config.ts", "strict: true"),
-        ],
+        &[("package.json", &package("drizzle-kit", "")), ("drizzle.config.ts", "strict: true")],
         &["strict: false", "--legacy-peer-deps"],
     );
 }
 
 #[test]
 fn a_project_that_reads_no_port_gets_a_variable_for_it() {
-    let server = (
-        "server.js",
-        "const { DB_PROD_HOST, DB_USER, DB_PASS, DB_NAME, ADMIN_PASSWORD } = process.env",
-    );
+    let server = ("server.js", "const { DB_PROD_HOST, DB_USER, DB_PASS, DB_NAME, ADMIN_PASSWORD } = process.env");
     check(
         &[("package.json", &package("pg", "")), server],
-        &[
-            "DB_PROD_HOST, DB_USER, PGPORT",
-            "may need ADMIN_PASSWORD",
-            "pm env set My-shop ADMIN_PASSWORD",
-        ],
+        &["DB_PROD_HOST, DB_USER, PGPORT", "may need ADMIN_PASSWORD", "pm env set My-shop ADMIN_PASSWORD"],
     );
-    check(
-        &[("package.json", &package("mysql2", "")), server],
-        &["let it read DB_PORT"],
-    );
+    check(&[("package.json", &package("mysql2", "")), server], &["let it read DB_PORT"]);
 }
 
 #[test]
 fn accounts_with_known_passwords_are_not_created() {
-    let tables = (
-        "tables.sql",
-        "CREATE TABLE users (); INSERT INTO users DEFAULT VALUES",
-    );
+    let tables = ("tables.sql", "CREATE TABLE users (); INSERT INTO users DEFAULT VALUES");
     check(
-        &[
-            ("package.json", &package("pg", "")),
-            ("server.js", "process.env.DATABASE_URL"),
-            tables,
-        ],
+        &[("package.json", &package("pg", "")), ("server.js", "process.env.DATABASE_URL"), tables],
         &["db < ./tables.sql`", "!it creates"],
     );
 }
 
 #[test]
 fn an_application_from_before_plans_keeps_its_command() {
-    for (name, command) in [
-        ("@sveltejs/adapter-node", "node build"),
-        ("@astrojs/node", "node server.js"),
-    ] {
+    for (name, command) in [("@sveltejs/adapter-node", "node build"), ("@astrojs/node", "node server.js")] {
         let json = format!(r#"{{"dependencies": {{"{name}": "*"}}}}"#);
         let found = launch_command(&[("package.json", &json), ("server.js", "")]);
         assert!(found.contains(command), "{found}");
@@ -434,11 +276,7 @@ fn an_application_from_before_plans_keeps_its_command() {
 /// X11
 #[test]
 fn deployed_application_is_warned_about_an_ignored_version() {
-    let files = [
-        ("package.json", "{}"),
-        ("index.js", ""),
-        ("mise.toml", "[tools.node]\nversion = '20'"),
-    ];
+    let files = [("package.json", "{}"), ("index.js", ""), ("mise.toml", "[tools.node]\nversion = '20'")];
 
     let plan = super::plan_for(&files, &super::first_plan());
 
@@ -448,8 +286,5 @@ fn deployed_application_is_warned_about_an_ignored_version() {
 /// D16
 #[test]
 fn npm_runs_again_only_after_a_conflict() {
-    check(
-        &[("package.json", "{}"), ("index.js", "")],
-        &["E(RESOLVE|USAGE)", "package.json: `npm install`"],
-    );
+    check(&[("package.json", "{}"), ("index.js", "")], &["E(RESOLVE|USAGE)", "package.json: `npm install`"]);
 }

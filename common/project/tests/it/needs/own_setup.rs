@@ -7,10 +7,7 @@ use crate::projects::detect_with;
 
 #[track_caller]
 fn check_deployed(files: &Files<'_>, expected: &[&str]) {
-    let deployed = Existing {
-        generation: Generation::Second,
-        ..Existing::default()
-    };
+    let deployed = Existing { generation: Generation::Second, ..Existing::default() };
     assert_has(&plan_for(files, &deployed), expected);
 }
 
@@ -25,10 +22,8 @@ fn variant_of_psycopg2_gets_a_database() {
 
 #[test]
 fn code_that_names_pghost_in_a_table_gets_the_variables() {
-    let files = [
-        ("package.json", r#"{"dependencies": {"pg": "8"}}"#),
-        ("server.js", "const names = {server: 'PGHOST'};\n"),
-    ];
+    let files =
+        [("package.json", r#"{"dependencies": {"pg": "8"}}"#), ("server.js", "const names = {server: 'PGHOST'};\n")];
 
     check(&files, &["PGHOST, PGPASSWORD, PGPORT"]);
     check_deployed(&files, &["!PGPASSWORD"]);
@@ -61,16 +56,11 @@ fn application_in_wsgi_file_is_preferred_whatever_its_name() {
 
 #[test]
 fn fixed_session_key_is_reported_unless_a_variable_replaces_it() {
-    for (more, expected) in [
-        ("", "config.py has a fixed SECRET_KEY"),
-        ("SECRET_KEY = os.getenv('SECRET_KEY')\n", "!has a fixed"),
-    ] {
+    for (more, expected) in
+        [("", "config.py has a fixed SECRET_KEY"), ("SECRET_KEY = os.getenv('SECRET_KEY')\n", "!has a fixed")]
+    {
         let config = format!("class Base:\n    SECRET_KEY = 'swordfish'\n{more}");
-        let files = [
-            ("requirements.txt", "flask"),
-            ("app.py", FLASK),
-            ("config.py", &config),
-        ];
+        let files = [("requirements.txt", "flask"), ("app.py", FLASK), ("config.py", &config)];
 
         check(&files, &[expected, "!swordfish"]);
     }
@@ -131,11 +121,7 @@ fn fixed_session_key_of_django_is_reported() {
 #[test]
 fn factory_with_the_long_name_is_found_in_a_web_module() {
     let module = "def create_application(mode=None):\n    return Flask(__name__)\n";
-    let files = [
-        ("requirements.txt", "flask"),
-        ("main.py", "print('a tool')\n"),
-        ("shop/web.py", module),
-    ];
+    let files = [("requirements.txt", "flask"), ("main.py", "print('a tool')\n"), ("shop/web.py", module)];
 
     check(&files, &["shop.web:create_application()"]);
     check_deployed(&files, &["!create_application"]);
@@ -146,22 +132,14 @@ fn database_in_the_temporary_directory_is_reported_instead_of_kept() {
     let store = "TEMP_DIR = os.path.join(tempfile.gettempdir(), 'shop')
 orders = sqlite3.connect(os.path.join(TEMP_DIR, 'orders.db'))
 ";
-    let files = [
-        ("requirements.txt", "flask"),
-        ("app.py", FLASK),
-        ("store.py", store),
-    ];
+    let files = [("requirements.txt", "flask"), ("app.py", FLASK), ("store.py", store)];
 
     check(&files, &["store.py:2 puts a database in", "!stores data"]);
     check_deployed(&files, &["stores data in `shop/orders.db`"]);
 }
 
 fn with_app_json(text: &str) -> Vec<(&str, &str)> {
-    vec![
-        ("requirements.txt", "flask"),
-        ("app.py", FLASK),
-        ("app.json", text),
-    ]
+    vec![("requirements.txt", "flask"), ("app.py", FLASK), ("app.json", text)]
 }
 
 #[test]
@@ -170,10 +148,7 @@ fn app_json_does_not_replace_the_values_of_another_platform() {
     let render = "services:\n- type: web\n  envVars:\n  - {key: COLOR, value: indigo}\n";
     files.push(("render.yaml", render));
 
-    check(
-        &files,
-        &["indigo", "oval", "!crimson", "value from render.yaml"],
-    );
+    check(&files, &["indigo", "oval", "!crimson", "value from render.yaml"]);
     check_deployed(&files, &["crimson", "!indigo"]);
 }
 
@@ -214,9 +189,7 @@ fn url_host_with_a_local_url_gets_the_address() {
 #[test]
 fn server_and_settings_come_from_the_same_django_project() {
     let entry = |package: &str| {
-        format!(
-            "import django\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', '{package}.settings')\n"
-        )
+        format!("import django\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', '{package}.settings')\n")
     };
     let (shop, kiosk) = (entry("shop.conf"), entry("kiosk.conf"));
     let files = [
@@ -224,38 +197,20 @@ fn server_and_settings_come_from_the_same_django_project() {
         ("manage.py", &shop),
         ("kiosk/manage.py", &kiosk),
         ("kiosk/conf/wsgi.py", &kiosk),
-        (
-            "kiosk/conf/settings.py",
-            "SECRET_KEY = os.getenv('KIOSK_SECRET_KEY')\n",
-        ),
+        ("kiosk/conf/settings.py", "SECRET_KEY = os.getenv('KIOSK_SECRET_KEY')\n"),
         ("shop/conf/wsgi.py", &shop),
         ("shop/conf/settings.py", "SECRET_KEY = 'swordfish'\n"),
     ];
 
-    check(
-        &files,
-        &[
-            "shop.conf.wsgi",
-            "shop.conf.settings_paasmaker",
-            "shop/conf/settings.py has a fixed SECRET_KEY",
-        ],
-    );
+    check(&files, &["shop.conf.wsgi", "shop.conf.settings_paasmaker", "shop/conf/settings.py has a fixed SECRET_KEY"]);
     check_deployed(&files, &["--pythonpath kiosk/"]);
 }
 
 #[test]
 fn postinstall_of_a_python_project_gets_its_packages() {
-    for (key, expected) in [
-        ("dependencies", "npm install"),
-        ("devDependencies", "!npm install"),
-    ] {
-        let package =
-            format!(r#"{{"{key}": {{"icons": "1"}}, "scripts": {{"postinstall": "sh link.sh"}}}}"#);
-        let files = [
-            ("requirements.txt", "flask"),
-            ("app.py", FLASK),
-            ("package.json", &package),
-        ];
+    for (key, expected) in [("dependencies", "npm install"), ("devDependencies", "!npm install")] {
+        let package = format!(r#"{{"{key}": {{"icons": "1"}}, "scripts": {{"postinstall": "sh link.sh"}}}}"#);
+        let files = [("requirements.txt", "flask"), ("app.py", FLASK), ("package.json", &package)];
 
         check(&files, &[expected, "gunicorn"]);
         check_deployed(&files, &["!npm install"]);
@@ -266,13 +221,7 @@ fn postinstall_of_a_python_project_gets_its_packages() {
 fn notice_about_a_missing_volume_says_that_databases_stay() {
     let files = [("Dockerfile", "FROM busybox\nEXPOSE 80\nCMD httpd -f\n")];
 
-    let found = detect_with(
-        &files,
-        &[],
-        Approach::Dockerfile,
-        Some(&Existing::default()),
-    )
-    .unwrap();
+    let found = detect_with(&files, &[], Approach::Dockerfile, Some(&Existing::default())).unwrap();
 
     assert_has(&found.notices().join("\n"), &["except for the SQLite"]);
 }

@@ -7,17 +7,10 @@ use crate::projects::{detect_compose, detect_with};
 
 const IMAGE: (&str, &str) = ("Dockerfile", "FROM scratch\nCMD [\"/server\"]\n");
 const PROCFILE: (&str, &str) = ("Procfile", "web: ./server");
-const PACKAGE: (&str, &str) = (
-    "package.json",
-    r#"{"scripts": {"start": "node a.js", "build": "tsc"}}"#,
-);
+const PACKAGE: (&str, &str) = ("package.json", r#"{"scripts": {"start": "node a.js", "build": "tsc"}}"#);
 
 fn deployed() -> Existing {
-    Existing {
-        generation: Generation::Second,
-        kept: Some(Vec::new()),
-        ..Existing::default()
-    }
+    Existing { generation: Generation::Second, kept: Some(Vec::new()), ..Existing::default() }
 }
 
 /// The manifest with its notices, or the refusal.
@@ -39,31 +32,16 @@ fn check_new(files: &Files<'_>, expected: &[&str]) {
 #[test]
 fn unused_keys_and_values_of_the_wrong_type_are_named_without_their_values() {
     for (file, text, expected) in [
-        (
-            "fly.toml",
-            "[env]\r\nA = 1\r\nB = {c = 'hidden'}\r\n",
-            "fly.toml:3: `env.B`",
-        ),
-        (
-            "fly.toml",
-            "kill_signal = 'hidden'",
-            "fly.toml:1: `kill_signal`",
-        ),
-        (
-            "render.yaml",
-            "databases:\n- name: db\n  user: hidden",
-            "render.yaml:3: `databases.user`",
-        ),
+        ("fly.toml", "[env]\r\nA = 1\r\nB = {c = 'hidden'}\r\n", "fly.toml:3: `env.B`"),
+        ("fly.toml", "kill_signal = 'hidden'", "fly.toml:1: `kill_signal`"),
+        ("render.yaml", "databases:\n- name: db\n  user: hidden", "render.yaml:3: `databases.user`"),
         (
             "app.json",
             "{\"formation\": {\"web\": {\"quantity\": 1,\n\"size\": \"hidden\"}}}",
             "app.json:2: `formation.web.size`",
         ),
     ] {
-        check_new(
-            &[IMAGE, (file, text)],
-            &[&format!("{expected} is not carried over"), "!hidden"],
-        );
+        check_new(&[IMAGE, (file, text)], &[&format!("{expected} is not carried over"), "!hidden"]);
     }
 }
 
@@ -72,10 +50,7 @@ fn unused_keys_and_values_of_the_wrong_type_are_named_without_their_values() {
 fn empty_list_of_processes_leaves_the_command_of_the_image() {
     let files = [IMAGE, ("fly.toml", "app = 'notes'\nprocesses = []\n")];
 
-    assert_has(
-        &outcome(&files, &deployed()),
-        &["name: web", "!launch_command"],
-    );
+    assert_has(&outcome(&files, &deployed()), &["name: web", "!launch_command"]);
 }
 
 /// X10
@@ -96,31 +71,15 @@ fn fly_gives_the_stage_the_arguments_the_port_and_the_stop_signal() {
             "fly.toml:6: `services` is not",
         ],
     );
-    check_new(
-        &[PACKAGE, ("fly.toml", "kill_timeout = '2m'")],
-        &[r#"stop: {"grace":"120s"}"#],
-    );
+    check_new(&[PACKAGE, ("fly.toml", "kill_timeout = '2m'")], &[r#"stop: {"grace":"120s"}"#]);
 }
 
 /// B15
 #[test]
 fn broken_file_stops_a_new_application_until_it_is_renamed() {
-    for file in [
-        "fly.toml",
-        "render.yaml",
-        "railway.json",
-        "railway.toml",
-        "nixpacks.toml",
-        "app.json",
-        "netlify.toml",
-    ] {
-        check_new(
-            &[PROCFILE, (file, "a: [")],
-            &[
-                &format!("refused: {file}"),
-                &format!("rename it to {file}.off"),
-            ],
-        );
+    for file in ["fly.toml", "render.yaml", "railway.json", "railway.toml", "nixpacks.toml", "app.json", "netlify.toml"]
+    {
+        check_new(&[PROCFILE, (file, "a: [")], &[&format!("refused: {file}"), &format!("rename it to {file}.off")]);
     }
     check_new(&[IMAGE, ("fly.toml", "a: [")], &["refused: fly.toml:1"]);
     check_new(&[IMAGE, ("fly.toml.off", "a: [")], &["!refused"]);
@@ -129,23 +88,14 @@ fn broken_file_stops_a_new_application_until_it_is_renamed() {
 /// B15
 #[test]
 fn broken_file_stops_a_deployed_application_that_has_its_disk_or_variables() {
-    let files = [
-        PROCFILE,
-        (
-            "fly.toml",
-            "[mounts]\ndestination = '/app/uploads'\n[env]\nCOLOR = red",
-        ),
-    ];
+    let files = [PROCFILE, ("fly.toml", "[mounts]\ndestination = '/app/uploads'\n[env]\nCOLOR = red")];
     let (mut with_disk, mut with_variable) = (deployed(), deployed());
     with_disk.kept = Some(vec!["uploads".to_owned().try_into().unwrap()]);
     with_variable.manifest_variables.insert("COLOR".to_owned());
 
     assert_has(&outcome(&files, &with_disk), &["refused: fly.toml:4"]);
     assert_has(&outcome(&files, &with_variable), &["refused: fly.toml:4"]);
-    assert_has(
-        &outcome(&files, &deployed()),
-        &["!refused", "the file is left out"],
-    );
+    assert_has(&outcome(&files, &deployed()), &["!refused", "the file is left out"]);
 }
 
 /// B19
@@ -154,10 +104,7 @@ fn huge_file_is_refused() {
     let lines = Vec::from_iter((0..60_000).map(|number| format!("V{number} = 1\n")));
     let fly = format!("[env]\n{}", lines.concat());
 
-    check_new(
-        &[PROCFILE, ("fly.toml", &fly)],
-        &["refused: fly.toml has over"],
-    );
+    check_new(&[PROCFILE, ("fly.toml", &fly)], &["refused: fly.toml has over"]);
 }
 
 /// B19
@@ -169,10 +116,7 @@ fn restriction_of_access_is_carried_over_or_refused() {
     let refused = "refused: render.yaml:3: `ipAllowList` restricts access";
 
     for program in [IMAGE, PROCFILE, PACKAGE] {
-        check_new(
-            &[program, office],
-            &[r#"access: {"networks":["192.0.2.0/24"]}"#],
-        );
+        check_new(&[program, office], &[r#"access: {"networks":["192.0.2.0/24"]}"#]);
     }
     for (list, expected) in [
         ("[]", "public: false"),
@@ -183,24 +127,12 @@ fn restriction_of_access_is_carried_over_or_refused() {
         check_new(&[IMAGE, ("render.yaml", &render(list))], &[expected]);
     }
     check_new(&[IMAGE, office, ("fly.toml", "")], &[refused]);
+    check_new(&[IMAGE, ("render.yaml", "services: [{type: pserv}]")], &["public: false"]);
     check_new(
-        &[IMAGE, ("render.yaml", "services: [{type: pserv}]")],
-        &["public: false"],
-    );
-    check_new(
-        &[
-            ("index.html", ""),
-            (
-                "netlify.toml",
-                "[[headers]]\nvalues = {Basic-Auth = 'a:hidden'}",
-            ),
-        ],
+        &[("index.html", ""), ("netlify.toml", "[[headers]]\nvalues = {Basic-Auth = 'a:hidden'}")],
         &["refused: netlify.toml:2", "!hidden"],
     );
-    assert_has(
-        &outcome(&[IMAGE, office], &deployed()),
-        &["!refused", "restricts access"],
-    );
+    assert_has(&outcome(&[IMAGE, office], &deployed()), &["!refused", "restricts access"]);
 }
 
 /// B16
@@ -212,11 +144,7 @@ fn variables_of_a_cron_do_not_replace_those_of_web() {
 
     check_new(
         &[PROCFILE, ("render.yaml", render)],
-        &[
-            "ROLE: \"site\"",
-            "export ROLE=cleaner; ./clean",
-            "render.yaml:2: the Procfile replaces",
-        ],
+        &["ROLE: \"site\"", "export ROLE=cleaner; ./clean", "render.yaml:2: the Procfile replaces"],
     );
 }
 
@@ -228,11 +156,7 @@ fn railway_runs_its_production_commands_in_place_of_the_entrypoint() {
         [environments.pr.deploy]\nstartCommand = '/demo'";
 
     check_new(
-        &[
-            ("ops/live", IMAGE.1),
-            ("railway.toml", railway),
-            (".railway/railway.ts", ""),
-        ],
+        &[("ops/live", IMAGE.1), ("railway.toml", railway), (".railway/railway.ts", "")],
         &[
             "launch_command: \"/serve\"",
             "entrypoint: \"\"",
@@ -267,26 +191,15 @@ fn nixpacks_adds_to_the_build_of_the_language() {
 #[test]
 fn variables_and_tables_declare_versions() {
     for (file, text) in [
-        (
-            "render.yaml",
-            "services: [{type: web, envVars: [{key: NODE_VERSION, value: 20.1.0}]}]",
-        ),
+        ("render.yaml", "services: [{type: web, envVars: [{key: NODE_VERSION, value: 20.1.0}]}]"),
         ("nixpacks.toml", "variables.NIXPACKS_NODE_VERSION = '20'"),
         ("mise.toml", "[tools.node]\nversion = '20'"),
     ] {
-        check(
-            &[PACKAGE, (file, text)],
-            &[&format!("{file}: node, version 20")],
-        );
+        check(&[PACKAGE, (file, text)], &[&format!("{file}: node, version 20")]);
     }
     let render = "services: [{type: web, envVars: [{key: PYTHON_VERSION, value: 3.10}]}]";
     check(
-        &[
-            PROCFILE,
-            ("requirements.txt", ""),
-            (".python-version", "3.13"),
-            ("render.yaml", render),
-        ],
+        &[PROCFILE, ("requirements.txt", ""), (".python-version", "3.13"), ("render.yaml", render)],
         &["python, version 3.10"],
     );
 }
@@ -301,10 +214,7 @@ fn wsgi_application_of_30loops_gets_setuptools_and_keeps_its_uploads_in_later_re
     ];
     let mut running = deployed();
     running.kept = Some(vec!["media".to_owned().try_into().unwrap()]);
-    let options = ComposeOptions {
-        existing: Some(&running),
-        ..ComposeOptions::default()
-    };
+    let options = ComposeOptions { existing: Some(&running), ..ComposeOptions::default() };
 
     let first = plan_for(&files, &Existing::default());
     let later = detect_compose(&files, &[], options).unwrap().manifest;
@@ -327,10 +237,7 @@ fn unknown_type_of_a_render_service_does_not_silently_become_a_worker() {
 #[test]
 fn empty_start_command_leaves_that_of_the_project() {
     let package = ("package.json", r#"{"main": "site.js"}"#);
-    for file in [
-        ("railway.json", r#"{"deploy": {"startCommand": ""}}"#),
-        ("nixpacks.toml", "start.cmd = ' '"),
-    ] {
+    for file in [("railway.json", r#"{"deploy": {"startCommand": ""}}"#), ("nixpacks.toml", "start.cmd = ' '")] {
         check_new(&[package, ("site.js", ""), file], &["site.js", "!refused"]);
     }
 }

@@ -23,9 +23,7 @@ use rewrite::{BuildInputs, WORKING_DIRECTORY, rewrite};
 pub(super) async fn recipe(build: &DockerfileBuild<'_>, text: &str) -> Result<Recipe, Failure> {
     let registries = build.registries;
     let mut inputs = BuildInputs {
-        version: host::spawn_blocking(buildah_version)
-            .await
-            .unwrap_or(u32::MAX),
+        version: host::spawn_blocking(buildah_version).await.unwrap_or(u32::MAX),
         architecture: node_architecture(),
         arguments: build.values().0,
         target: build.target.to_owned(),
@@ -58,22 +56,14 @@ pub(super) async fn recipe(build: &DockerfileBuild<'_>, text: &str) -> Result<Re
 fn buildah_version() -> u32 {
     let output = run_tool("buildah", &["--version"], "").unwrap_or_default();
     let rest = output.strip_prefix("buildah version 1.");
-    rest.and_then(|rest| rest.split('.').next()?.parse().ok())
-        .unwrap_or(u32::MAX)
+    rest.and_then(|rest| rest.split('.').next()?.parse().ok()).unwrap_or(u32::MAX)
 }
 
-async fn variables_of(
-    name: &str,
-    registries: &[RegistryAccess],
-) -> Result<Variables, RegistryError> {
+async fn variables_of(name: &str, registries: &[RegistryAccess]) -> Result<Variables, RegistryError> {
     let image = RemoteImage::new(name, registries)?;
     let config = image.config(&image.digest().await?).await?;
-    let pairs = config
-        .variables()
-        .chain([(WORKING_DIRECTORY, config.directory())]);
-    Ok(pairs
-        .map(|(name, value)| (name.into(), value.into()))
-        .collect())
+    let pairs = config.variables().chain([(WORKING_DIRECTORY, config.directory())]);
+    Ok(pairs.map(|(name, value)| (name.into(), value.into())).collect())
 }
 
 /// The mirrors in the format of `registries.conf`. Names without a host mean Docker Hub, as in Docker.
@@ -82,10 +72,7 @@ fn mirrors(registries: &[RegistryAccess]) -> String {
         let (prefix, location, insecure) = (&access.registry, access.host(), access.is_local());
         format!("[[registry]]\nprefix = \"{prefix}\"\nlocation = \"{location}\"\ninsecure = {insecure}\n")
     });
-    format!(
-        "unqualified-search-registries = [\"docker.io\"]\n{}",
-        entries.collect::<String>()
-    )
+    format!("unqualified-search-registries = [\"docker.io\"]\n{}", entries.collect::<String>())
 }
 
 #[cfg(test)]

@@ -59,57 +59,32 @@ impl NewerFlag {
             "--exclude" => (29, true, "list the files in .dockerignore"),
             "--parents" => (29, true, "copy each directory by itself"),
             "--unpack" => (29, true, "unpack the archive with RUN"),
-            "--mount" if has_variable => {
-                (28, true, "read the secret from its file in /run/secrets")
-            }
+            "--mount" if has_variable => (28, true, "read the secret from its file in /run/secrets"),
             // Older engines silently ignore such a mode.
             "--chmod" if u32::from_str_radix(value, 8).is_err() => {
                 (FULL_CHMOD_ENGINE, false, "use a number such as 755")
             }
             _ => return None,
         };
-        Some(Self {
-            since,
-            is_in_frontend,
-            alternative,
-        })
+        Some(Self { since, is_in_frontend, alternative })
     }
 }
 
 impl Engine {
     pub(super) fn fetched(builder: &FetchedBuilder) -> Self {
-        Self {
-            major: builder.major,
-            directory: Some(builder.directory.clone()),
-        }
+        Self { major: builder.major, directory: Some(builder.directory.clone()) }
     }
 
     /// The node's own programs, if they are complete and new enough.
     pub(super) async fn installed() -> Option<Self> {
         find_tool("containerd")?;
-        PLUGIN_PATH
-            .split(':')
-            .find(|path| Path::new(path).join("docker-buildx").exists())?;
-        let output = host::blocking(|| run_tool("dockerd", &["--version"], ""))
-            .await
-            .ok()?;
-        let major = output
-            .strip_prefix("Docker version ")?
-            .split('.')
-            .next()?
-            .parse()
-            .ok()?;
-        (major >= OLDEST_ENGINE).then_some(Self {
-            major,
-            directory: None,
-        })
+        PLUGIN_PATH.split(':').find(|path| Path::new(path).join("docker-buildx").exists())?;
+        let output = host::blocking(|| run_tool("dockerd", &["--version"], "")).await.ok()?;
+        let major = output.strip_prefix("Docker version ")?.split('.').next()?.parse().ok()?;
+        (major >= OLDEST_ENGINE).then_some(Self { major, directory: None })
     }
 
-    pub(super) async fn recipe(
-        &self,
-        build: &DockerfileBuild<'_>,
-        text: &str,
-    ) -> Result<Recipe, Failure> {
+    pub(super) async fn recipe(&self, build: &DockerfileBuild<'_>, text: &str) -> Result<Recipe, Failure> {
         let instructions = parse(text);
         let (text, named) = normalize(text, &instructions);
         let differences = instructions.iter().filter_map(|instruction| {
@@ -123,24 +98,17 @@ impl Engine {
             && is_standard(name)
             && !can_fetch(name, build.registries).await
         {
-            notices.push(format!(
-                "could not fetch {name}, so the frontend of Docker {} reads {}",
-                self.major, build.file
-            ));
+            notices
+                .push(format!("could not fetch {name}, so the frontend of Docker {} reads {}", self.major, build.file));
             frontend = None;
         }
-        self.check(&instructions, frontend.as_deref())
-            .map_err(|refusal| build.refused(&refusal))?;
+        self.check(&instructions, frontend.as_deref()).map_err(|refusal| build.refused(&refusal))?;
 
         // Like Docker's daemon, the engine pulls through the machine's proxy. Steps get that of the application.
-        let own = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let own = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let mut variables: Variables = own.filter(|(name, _)| proxy_key(name).is_some()).collect();
         variables.extend([
-            (
-                "PM_PROGRAMS".to_owned(),
-                format!("{FETCHED_PATH}/bin:{PLUGIN_PATH}"),
-            ),
+            ("PM_PROGRAMS".to_owned(), format!("{FETCHED_PATH}/bin:{PLUGIN_PATH}")),
             ("PM_ENGINE".to_owned(), self.major.to_string()),
             ("PM_MIRRORS".to_owned(), mirrors(build.registries)),
         ]);
@@ -148,49 +116,32 @@ impl Engine {
         Ok(Recipe {
             script: include_str!("buildkit.sh"),
             files: [("Dockerfile".to_owned(), text)].into(),
-            programs: self
-                .directory
-                .as_ref()
-                .map(|outside| Mount::read(outside, FETCHED_PATH)),
+            programs: self.directory.as_ref().map(|outside| Mount::read(outside, FETCHED_PATH)),
             variables,
             notices,
         })
     }
 
     /// The way in which a copy differs from that of today's Docker. A refusal would stop files that have always built.
-    fn difference(
-        &self,
-        instruction: &Instruction,
-        build: &DockerfileBuild<'_>,
-    ) -> Option<&'static str> {
+    fn difference(&self, instruction: &Instruction, build: &DockerfileBuild<'_>) -> Option<&'static str> {
         if !instruction.documents.is_empty() {
             return (instruction.name != "RUN" && instruction.original.ends_with("\r\n"))
-                .then_some(
-                    "the file gets Unix line endings, although Docker would keep those of Windows",
-                );
+                .then_some("the file gets Unix line endings, although Docker would keep those of Windows");
         }
-        let flag = |name| {
-            instruction
-                .flags
-                .iter()
-                .find_map(|flag| flag.strip_prefix(name))
-        };
+        let flag = |name| instruction.flags.iter().find_map(|flag| flag.strip_prefix(name));
         if flag("--chmod=")?.trim_start_matches('0') == "755" || self.major >= FULL_CHMOD_ENGINE {
             return None;
         }
         let paths: Vec<&str> = words(&instruction.arguments).collect();
         let (_destination, sources) = paths.split_last()?;
-        (flag("--from=").is_some() || !sources.iter().all(|source| build.has_file(source))).then_some("if this creates a directory, only its content gets the mode: add `RUN chmod` for the directory")
+        (flag("--from=").is_some() || !sources.iter().all(|source| build.has_file(source)))
+            .then_some("if this creates a directory, only its content gets the mode: add `RUN chmod` for the directory")
     }
 
     /// Refuses the first flag that neither this engine nor the frontend has.
     fn check(&self, instructions: &[Instruction], frontend: Option<&str>) -> Result<(), Refusal> {
-        let mut flags = instructions.iter().flat_map(|instruction| {
-            instruction
-                .flags
-                .iter()
-                .map(|flag| (instruction.line, flag))
-        });
+        let mut flags =
+            instructions.iter().flat_map(|instruction| instruction.flags.iter().map(|flag| (instruction.line, flag)));
         flags.try_for_each(|(line, flag)| {
             let Some(newer) = NewerFlag::find(flag).filter(|newer| self.major < newer.since) else {
                 return Ok(());
@@ -200,10 +151,7 @@ impl Engine {
                 (true, None) => format!(", and the newer frontend {FRONTEND} could not be fetched"),
                 (false, _) => String::new(),
             };
-            let reason = format!(
-                "the builder of Docker {} lacks `{flag}`{cause}: {}",
-                self.major, newer.alternative
-            );
+            let reason = format!("the builder of Docker {} lacks `{flag}`{cause}: {}", self.major, newer.alternative);
             Err(Refusal { line, reason })
         })
     }
@@ -212,10 +160,7 @@ impl Engine {
 /// The text that the built-in frontend can read, with the same line numbers, and the frontend that it named.
 fn normalize(text: &str, instructions: &[Instruction]) -> (String, Option<String>) {
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-    for instruction in instructions
-        .iter()
-        .filter(|instruction| !instruction.documents.is_empty())
-    {
+    for instruction in instructions.iter().filter(|instruction| !instruction.documents.is_empty()) {
         let own = lines.iter_mut().skip(instruction.line - 1);
         for line in own.take(instruction.original.lines().count()) {
             // Only newer frontends accept the space in `<< EOF`.
@@ -230,24 +175,18 @@ fn normalize(text: &str, instructions: &[Instruction]) -> (String, Option<String
     let directives: Vec<_> = text.lines().map_while(directive).collect();
     let named = directives.iter().find(|(key, _)| key == "syntax");
     // The built-in frontend stops reading directives at a comment, and at `check`.
-    let kept = ["escape", "check"]
-        .into_iter()
-        .flat_map(|wanted| directives.iter().filter(move |(key, _)| key == wanted));
+    let kept =
+        ["escape", "check"].into_iter().flat_map(|wanted| directives.iter().filter(move |(key, _)| key == wanted));
     let mut header = kept.map(|(key, value)| format!("# {key}={value}"));
     lines[..directives.len()].fill_with(|| header.next().unwrap_or_else(|| "#".to_owned()));
-    (
-        lines.join("\n") + "\n",
-        named.map(|(_, value)| (*value).to_owned()),
-    )
+    (lines.join("\n") + "\n", named.map(|(_, value)| (*value).to_owned()))
 }
 
 /// The key and the value of a line such as `# syntax=docker/dockerfile:1`.
 fn directive(line: &str) -> Option<(String, &str)> {
     let (key, value) = line.trim_start().strip_prefix('#')?.split_once('=')?;
     let key = key.trim().to_ascii_lowercase();
-    ["syntax", "escape", "check"]
-        .contains(&key.as_str())
-        .then(|| (key, value.trim()))
+    ["syntax", "escape", "check"].contains(&key.as_str()).then(|| (key, value.trim()))
 }
 
 fn is_standard(frontend: &str) -> bool {
@@ -260,11 +199,7 @@ async fn can_fetch(name: &str, registries: &[RegistryAccess]) -> bool {
         let image = RemoteImage::new(name, registries)?;
         let digest = image.digest().await?;
         // A pinned name has its digest without a request. For others, the manifest would count as one more pull.
-        if name.contains('@') {
-            image.manifest(&digest).await.map(drop)
-        } else {
-            Ok(())
-        }
+        if name.contains('@') { image.manifest(&digest).await.map(drop) } else { Ok(()) }
     };
     for _ in 0..FRONTEND_ATTEMPTS {
         if let Ok(answer) = tokio::time::timeout(FRONTEND_TIMEOUT, Box::pin(ask())).await {
@@ -276,9 +211,7 @@ async fn can_fetch(name: &str, registries: &[RegistryAccess]) -> bool {
 
 /// The mirrors as a source policy, because the engine's own setting covers only Docker Hub, and no login.
 fn mirrors(registries: &[RegistryAccess]) -> String {
-    let mirrored = registries
-        .iter()
-        .filter(|access| access.host() != access.registry);
+    let mirrored = registries.iter().filter(|access| access.host() != access.registry);
     let rules = mirrored.map(|access| {
         json!({
             "action": "CONVERT",
@@ -295,10 +228,7 @@ pub(super) fn explain(mut failure: Failure, file: &str) -> Failure {
     let Some((before, error)) = output.rsplit_once("\nERROR: failed to ") else {
         return failure;
     };
-    let error = error
-        .trim()
-        .trim_start_matches("build: failed to ")
-        .trim_start_matches("solve: ");
+    let error = error.trim().trim_start_matches("build: failed to ").trim_start_matches("solve: ");
     let (before, place) = match before.rsplit_once("\nDockerfile:") {
         Some((before, line)) if line.parse::<usize>().is_ok() => (before, format!("{file}:{line}")),
         Some(_) | None => (before, file.to_owned()),
@@ -319,46 +249,27 @@ mod tests {
         let refused_lines = |instruction: &str| {
             let instructions = parse(&format!("FROM base\n\n{instruction} a b"));
             [(26, None), (26, Some(FRONTEND)), (29, None)].map(|(major, frontend)| {
-                let engine = Engine {
-                    major,
-                    directory: None,
-                };
-                engine
-                    .check(&instructions, frontend)
-                    .err()
-                    .map(|refusal| refusal.line)
+                let engine = Engine { major, directory: None };
+                engine.check(&instructions, frontend).err().map(|refusal| refusal.line)
             })
         };
 
-        for instruction in [
-            "COPY --exclude=*.md",
-            "copy --parents",
-            "RUN --mount=type=secret,env=A",
-        ] {
-            assert_eq!(
-                refused_lines(instruction),
-                [Some(3), None, None],
-                "{instruction}"
-            );
+        for instruction in ["COPY --exclude=*.md", "copy --parents", "RUN --mount=type=secret,env=A"] {
+            assert_eq!(refused_lines(instruction), [Some(3), None, None], "{instruction}");
         }
-        assert_eq!(
-            refused_lines("ONBUILD COPY --chmod=+x"),
-            [Some(3), Some(3), None]
-        );
+        assert_eq!(refused_lines("ONBUILD COPY --chmod=+x"), [Some(3), Some(3), None]);
         assert_eq!(refused_lines("COPY --chmod=\"0755\" --link"), [None; 3]);
         assert_eq!(refused_lines("RUN tar --exclude=x"), [None; 3]);
     }
 
     #[test]
     fn named_frontend_leaves_the_text_and_the_lines_keep_their_numbers() {
-        let text = "# SYNTAX = docker/dockerfile:1\r\n#check=skip=all\n#escape=`\nFROM a\nRUN cat << 'E F'\r\n<< 'E F'\nE F";
+        let text =
+            "# SYNTAX = docker/dockerfile:1\r\n#check=skip=all\n#escape=`\nFROM a\nRUN cat << 'E F'\r\n<< 'E F'\nE F";
 
         let (normal, frontend) = normalize(text, &parse(text));
 
-        assert_eq!(
-            normal,
-            "# escape=`\n# check=skip=all\n#\nFROM a\nRUN cat <<'E F'\n<< 'E F'\nE F\n"
-        );
+        assert_eq!(normal, "# escape=`\n# check=skip=all\n#\nFROM a\nRUN cat <<'E F'\n<< 'E F'\nE F\n");
         assert!(is_standard(&frontend.unwrap()) && !is_standard("acme/dockerfile:1"));
         assert_eq!(normalize("# comment\n# syntax=late\n", &[]).1, None);
     }
@@ -366,9 +277,7 @@ mod tests {
     #[test]
     fn failure_names_the_line_and_ends_with_the_output_of_its_step() {
         let mut failure = Failure::new(FailureCode::PrepareFailed, "the script exited with code 1");
-        failure.output_tail =
-            "ERROR: no such package\nDockerfile:7\nERROR: failed to solve: exit code: 3\n"
-                .to_owned();
+        failure.output_tail = "ERROR: no such package\nDockerfile:7\nERROR: failed to solve: exit code: 3\n".to_owned();
 
         let failure = explain(failure, "docker/web");
 

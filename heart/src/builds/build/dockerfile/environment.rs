@@ -29,32 +29,17 @@ impl DockerfileBuild<'_> {
         let (arguments, secrets) = self.values();
         let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
         let mut variables = for_own_script(&self.assigned.subject, path);
-        let notices = recipe
-            .notices
-            .iter()
-            .cloned()
-            .chain(withheld_secrets(recipe, &secrets));
+        let notices = recipe.notices.iter().cloned().chain(withheld_secrets(recipe, &secrets));
         variables.extend([
-            (
-                "PM_NOTICES".to_owned(),
-                notices
-                    .map(|text| ["notice: ", &text, "\n"].concat())
-                    .collect(),
-            ),
+            ("PM_NOTICES".to_owned(), notices.map(|text| ["notice: ", &text, "\n"].concat()).collect()),
             ("PM_CLIENT".to_owned(), self.client_settings(&secrets)),
         ]);
         for (prefix, values) in [("PM_VALUE_", arguments), ("PM_SECRET_", secrets)] {
-            variables.extend(
-                values
-                    .into_iter()
-                    .map(|(name, value)| (format!("{prefix}{name}"), value)),
-            );
+            variables.extend(values.into_iter().map(|(name, value)| (format!("{prefix}{name}"), value)));
         }
         variables.extend(recipe.variables.clone());
         let hidden = variables.iter().filter(|(name, value)| {
-            *name == "PM_CLIENT"
-                || name.starts_with("PM_SECRET_")
-                || proxy_key(name).is_some() && value.contains('@')
+            *name == "PM_CLIENT" || name.starts_with("PM_SECRET_") || proxy_key(name).is_some() && value.contains('@')
         });
         let hidden: BTreeSet<String> = hidden.map(|(name, _)| name.clone()).collect();
         let secrets = Secrets::part(&mut variables, &hidden);
@@ -66,18 +51,11 @@ impl DockerfileBuild<'_> {
         let logins = self.registries.iter().filter_map(|access| {
             let (name, password) = access.login.as_ref()?;
             let auth = BASE64_STANDARD.encode(format!("{name}:{}", password.reveal()));
-            let host = if access.host() == DOCKER_HUB {
-                DOCKER_HUB_LOGIN
-            } else {
-                access.host()
-            };
+            let host = if access.host() == DOCKER_HUB { DOCKER_HUB_LOGIN } else { access.host() };
             Some((host, json!({ "auth": auth })))
         });
-        let proxies = secrets
-            .iter()
-            .filter_map(|(name, value)| Some((proxy_key(name)?, value)));
-        let (logins, proxies): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            (logins.collect(), proxies.collect());
+        let proxies = secrets.iter().filter_map(|(name, value)| Some((proxy_key(name)?, value)));
+        let (logins, proxies): (BTreeMap<_, _>, BTreeMap<_, _>) = (logins.collect(), proxies.collect());
         json!({ "auths": logins, "proxies": { "default": proxies } }).to_string()
     }
 }
@@ -86,21 +64,13 @@ impl DockerfileBuild<'_> {
 pub(super) fn proxy_key(variable: &str) -> Option<String> {
     let variable = variable.to_ascii_lowercase();
     let kind = variable.strip_suffix("_proxy")?;
-    ["http", "https", "ftp", "all", "no"]
-        .contains(&kind)
-        .then(|| format!("{kind}Proxy"))
+    ["http", "https", "ftp", "all", "no"].contains(&kind).then(|| format!("{kind}Proxy"))
 }
 
 /// Notices about secrets that an `ARG` names. They are never build arguments, which the image would record.
 fn withheld_secrets(recipe: &Recipe, secrets: &Variables) -> BTreeSet<String> {
-    let instructions = recipe
-        .files
-        .get("Dockerfile")
-        .map(|text| parse(text))
-        .unwrap_or_default();
-    let declarations = instructions
-        .iter()
-        .filter(|instruction| instruction.name == "ARG");
+    let instructions = recipe.files.get("Dockerfile").map(|text| parse(text)).unwrap_or_default();
+    let declarations = instructions.iter().filter(|instruction| instruction.name == "ARG");
     declarations
         .flat_map(|instruction| words(&instruction.arguments))
         .filter_map(|word| word.split('=').next())

@@ -19,9 +19,7 @@ async fn chunk_resent_after_a_lost_response_is_logged_once() {
     let directory = tempfile::tempdir().unwrap();
     let output = log::segment_path(directory.path(), 0);
     let log: Log = Arc::new(Mutex::new((Vec::new(), 1)));
-    let routes = axum::Router::new()
-        .route(jobs::LOG.path, axum::routing::post(append))
-        .with_state(Arc::clone(&log));
+    let routes = axum::Router::new().route(jobs::LOG.path, axum::routing::post(append)).with_state(Arc::clone(&log));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, routes).into_future());
@@ -29,22 +27,14 @@ async fn chunk_resent_after_a_lost_response_is_logged_once() {
     let mut forwarder = Forwarder::new(client, JobId(1), directory.path().to_owned());
 
     fs::write(&output, "one\n").unwrap();
-    assert_eq!(
-        forwarder.send_chunk().await,
-        SendOutcome::Nothing,
-        "the response is lost"
-    );
+    assert_eq!(forwarder.send_chunk().await, SendOutcome::Nothing, "the response is lost");
     fs::write(&output, "one\ntwo\n").unwrap();
     while forwarder.send_chunk().await != SendOutcome::Everything {}
 
     assert_eq!(log.lock().unwrap().0, b"one\ntwo\n");
 }
 
-async fn append(
-    State(log): State<Log>,
-    Query(query): Query<BTreeMap<String, u64>>,
-    chunk: Bytes,
-) -> Response {
+async fn append(State(log): State<Log>, Query(query): Query<BTreeMap<String, u64>>, chunk: Bytes) -> Response {
     let mut log = log.lock().unwrap();
     let length = log.0.len() as u64;
     if query["offset"] != length {

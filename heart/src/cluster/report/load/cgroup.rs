@@ -34,11 +34,7 @@ impl Memory {
             .filter_map(|level| limit_and_available(level, version))
             .fold(Self::default(), |tightest, (limit, available)| Self {
                 limit: Some(tightest.limit.map_or(limit, |other| other.min(limit))),
-                available: Some(
-                    tightest
-                        .available
-                        .map_or(available, |other| other.min(available)),
-                ),
+                available: Some(tightest.available.map_or(available, |other| other.min(available))),
             })
     }
 }
@@ -82,10 +78,7 @@ mod tests {
 
         let memory = Memory::read("0::/a/b/c\n", root.path());
 
-        let expected = Memory {
-            limit: Some(800),
-            available: Some(700),
-        };
+        let expected = Memory { limit: Some(800), available: Some(700) };
         assert_eq!(memory, expected);
     }
 
@@ -98,10 +91,7 @@ mod tests {
                 ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
                 ("memory/app/memory.limit_in_bytes", "1000\n"),
                 ("memory/app/memory.usage_in_bytes", "900\n"),
-                (
-                    "memory/app/memory.stat",
-                    "inactive_file 1\ntotal_inactive_file 300\n",
-                ),
+                ("memory/app/memory.stat", "inactive_file 1\ntotal_inactive_file 300\n"),
             ],
         );
         let read = |group: &str| {
@@ -109,10 +99,7 @@ mod tests {
             Memory::read(&text, root.path())
         };
 
-        let expected = Memory {
-            limit: Some(1000),
-            available: Some(400),
-        };
+        let expected = Memory { limit: Some(1000), available: Some(400) };
         assert_eq!(read("/app"), expected);
         assert_eq!(read("/"), Memory::default());
         assert_eq!(read("/named/outside"), Memory::default());

@@ -13,19 +13,10 @@ fn acknowledged_writes_survive_reopening() {
     let (mut journal, entries) = Journal::open(&path).unwrap();
     assert!(entries.is_empty());
 
-    journal
-        .record(InstanceId(1), Some(&entry))
-        .blocking_recv()
-        .unwrap();
+    journal.record(InstanceId(1), Some(&entry)).blocking_recv().unwrap();
     entry.port = Some(20_000);
-    journal
-        .record(InstanceId(1), Some(&entry))
-        .blocking_recv()
-        .unwrap();
-    journal
-        .record(InstanceId(2), Some(&entry))
-        .blocking_recv()
-        .unwrap();
+    journal.record(InstanceId(1), Some(&entry)).blocking_recv().unwrap();
+    journal.record(InstanceId(2), Some(&entry)).blocking_recv().unwrap();
     journal.record(InstanceId(2), None).blocking_recv().unwrap();
     drop(journal);
 
@@ -39,10 +30,7 @@ fn an_entry_that_did_not_change_is_not_written_again() {
     let path = directory.path().join("journal.redb");
     let entry = Entry::new(&samples::instance(1), "boot");
     let (mut journal, _) = Journal::open(&path).unwrap();
-    journal
-        .record(InstanceId(1), Some(&entry))
-        .blocking_recv()
-        .unwrap();
+    journal.record(InstanceId(1), Some(&entry)).blocking_recv().unwrap();
 
     let mut again = journal.record(InstanceId(1), Some(&entry));
 
@@ -55,18 +43,11 @@ fn invalid_entry_is_dropped_and_the_others_are_kept() {
     let path = directory.path().join("journal.redb");
     let entry = Entry::new(&samples::instance(1), "boot");
     let (mut journal, _) = Journal::open(&path).unwrap();
-    journal
-        .record(InstanceId(1), Some(&entry))
-        .blocking_recv()
-        .unwrap();
+    journal.record(InstanceId(1), Some(&entry)).blocking_recv().unwrap();
     drop(journal);
     let database = open(&path).unwrap();
     let transaction = database.begin_write().unwrap();
-    transaction
-        .open_table(INSTANCES)
-        .unwrap()
-        .insert(2, &b"{\"package\": 7"[..])
-        .unwrap();
+    transaction.open_table(INSTANCES).unwrap().insert(2, &b"{\"package\": 7"[..]).unwrap();
     transaction.commit().unwrap();
     drop(database);
 

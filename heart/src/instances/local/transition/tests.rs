@@ -10,15 +10,9 @@ use crate::tests::samples;
 
 const ONE: InstanceId = InstanceId(1);
 
-const ALL_FREE: PortCheck = PortCheck {
-    is_free: |_| true,
-    has_no_listener: |_| true,
-};
+const ALL_FREE: PortCheck = PortCheck { is_free: |_| true, has_no_listener: |_| true };
 
-const NONE_FREE: PortCheck = PortCheck {
-    is_free: |_| false,
-    has_no_listener: |_| false,
-};
+const NONE_FREE: PortCheck = PortCheck { is_free: |_| false, has_no_listener: |_| false };
 
 /// A node with one instance that is laid out.
 fn node() -> (Local, AssignedInstance) {
@@ -41,31 +35,19 @@ fn run(local: &Local) -> u64 {
 
 fn launch(local: &mut Local, assigned: &AssignedInstance, now: Moment) {
     local.begin_launch(assigned, ALL_FREE, now).unwrap();
-    let launched = Event::Launched {
-        instance: ONE,
-        outcome: Ok(samples::process(7)),
-    };
+    let launched = Event::Launched { instance: ONE, outcome: Ok(samples::process(7)) };
     local.apply(launched, now);
 }
 
 fn pass_check(local: &mut Local, now: Moment) {
     let run = run(local);
-    let passed = Event::Passed {
-        instance: ONE,
-        run,
-        unready: None,
-    };
+    let passed = Event::Passed { instance: ONE, run, unready: None };
     local.apply(passed, now);
 }
 
 fn end(local: &mut Local, code: FailureCode, now: Moment) {
     let run = run(local);
-    let ended = Event::Ended {
-        was_cut_off: false,
-        instance: ONE,
-        run,
-        failure: Some(failure(code, "it ended")),
-    };
+    let ended = Event::Ended { was_cut_off: false, instance: ONE, run, failure: Some(failure(code, "it ended")) };
     local.apply(ended, now);
 }
 
@@ -100,12 +82,7 @@ fn process_whose_shim_was_killed_is_started_again_without_counting_as_crashed() 
         if has_passed {
             pass_check(&mut local, Moment(1000));
         }
-        let lost = Event::Ended {
-            was_cut_off: false,
-            instance: ONE,
-            run: run(&local),
-            failure: None,
-        };
+        let lost = Event::Ended { was_cut_off: false, instance: ONE, run: run(&local), failure: None };
         local.apply(lost, Moment(1000));
         waits.push(local_instance(&local).retry_at.unwrap().since(Moment(1000)));
     }
@@ -138,10 +115,7 @@ fn failure_is_reported_until_the_next_start_succeeds() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     end(&mut local, FailureCode::Exited, Moment(0));
-    assert_eq!(
-        local_instance(&local).retry_at,
-        Some(Moment(BACKOFF_FIRST.0))
-    );
+    assert_eq!(local_instance(&local).retry_at, Some(Moment(BACKOFF_FIRST.0)));
     assert!(local_instance(&local).entry.failure.is_some());
 
     launch(&mut local, &assigned, Moment(1000));
@@ -174,11 +148,7 @@ fn failed_check_remains_the_reason_after_the_process_exits() {
     launch(&mut local, &assigned, Moment(0));
     let run = run(&local);
     local.apply(
-        Event::CheckFailed {
-            instance: ONE,
-            run,
-            failure: failure(FailureCode::NotListening, "silent"),
-        },
+        Event::CheckFailed { instance: ONE, run, failure: failure(FailureCode::NotListening, "silent") },
         Moment(20_000),
     );
     local.begin_stop(ONE, Moment(50_000));
@@ -194,11 +164,8 @@ fn instance_that_stops_listening_is_restarted() {
     let (mut local, assigned) = node();
     launch(&mut local, &assigned, Moment(0));
     pass_check(&mut local, Moment(10));
-    let silent = Event::CheckFailed {
-        instance: ONE,
-        run: run(&local),
-        failure: failure(FailureCode::NotListening, "silent"),
-    };
+    let silent =
+        Event::CheckFailed { instance: ONE, run: run(&local), failure: failure(FailureCode::NotListening, "silent") };
     let assignment = samples::assignment(vec![assigned]);
     let planned = |local: &Local, now| crate::instances::plan::plan(&assignment, local, now);
     assert_eq!(planned(&local, Moment(11)), []);
@@ -265,22 +232,9 @@ fn an_event_of_an_earlier_run_changes_nothing() {
     let before = local.clone();
 
     for event in [
-        Event::Passed {
-            instance: ONE,
-            run: 1,
-            unready: None,
-        },
-        Event::Ended {
-            was_cut_off: false,
-            instance: ONE,
-            run: 1,
-            failure: Some(failure(FailureCode::Exited, "late")),
-        },
-        Event::Passed {
-            instance: InstanceId(9),
-            run: 1,
-            unready: None,
-        },
+        Event::Passed { instance: ONE, run: 1, unready: None },
+        Event::Ended { was_cut_off: false, instance: ONE, run: 1, failure: Some(failure(FailureCode::Exited, "late")) },
+        Event::Passed { instance: InstanceId(9), run: 1, unready: None },
     ] {
         local.apply(event, Moment(1001));
     }
@@ -296,23 +250,11 @@ fn a_removed_instance_gives_its_port_back() {
     let free = local.ports.free_count();
 
     local.begin_remove(ONE);
-    local.apply(
-        Event::Removed {
-            instance: ONE,
-            is_gone: false,
-        },
-        Moment(5),
-    );
+    local.apply(Event::Removed { instance: ONE, is_gone: false }, Moment(5));
     assert!(!local_instance(&local).is_removable(Moment(6)));
     assert!(local_instance(&local).is_removable(Moment(1005)));
     local.begin_remove(ONE);
-    local.apply(
-        Event::Removed {
-            instance: ONE,
-            is_gone: true,
-        },
-        Moment(1005),
-    );
+    local.apply(Event::Removed { instance: ONE, is_gone: true }, Moment(1005));
 
     assert!(local.instances.is_empty());
     assert_eq!(local.ports.free_count(), free + 1);
@@ -323,13 +265,7 @@ fn cancelled_work_is_not_a_failure() {
     let (mut local, assigned) = node();
     local.begin_launch(&assigned, ALL_FREE, Moment(0)).unwrap();
     local.begin_cancel(ONE);
-    local.apply(
-        Event::Launched {
-            instance: ONE,
-            outcome: Err(failure(FailureCode::Aborted, "given up")),
-        },
-        Moment(1),
-    );
+    local.apply(Event::Launched { instance: ONE, outcome: Err(failure(FailureCode::Aborted, "given up")) }, Moment(1));
 
     assert_eq!(local_instance(&local).entry.failure, None);
     assert_eq!(local_instance(&local).work, None);
@@ -355,11 +291,7 @@ fn instance_that_has_started_meanwhile_keeps_its_tmp() {
     launch(&mut local, &assigned, Moment(0));
     let before = local.clone();
 
-    let event = Event::DiskShort {
-        instance: ONE,
-        pid: None,
-        failure: failure(FailureCode::Disk, "full"),
-    };
+    let event = Event::DiskShort { instance: ONE, pid: None, failure: failure(FailureCode::Disk, "full") };
     local.apply(event, Moment(1));
 
     assert_eq!(local, before);

@@ -39,8 +39,7 @@ impl Drain {
     fn assign(&mut self, instances: &[u64]) {
         let instances = instances.iter().copied().map(samples::instance);
         let assignment = samples::assignment(instances.collect());
-        self.progress
-            .follow(&assignment, &self.assigned, &self.directories);
+        self.progress.follow(&assignment, &self.assigned, &self.directories);
     }
 
     /// Replaces an instance's log by one segment.
@@ -54,13 +53,7 @@ impl Drain {
     fn remove(&self, instance: u64) {
         let directory = self.directories.instance(InstanceId(instance));
         let kept_logs = self.directories.kept_logs();
-        kept_logs
-            .keep(
-                self.progress.application,
-                InstanceId(instance),
-                &directory.log(),
-            )
-            .unwrap();
+        kept_logs.keep(self.progress.application, InstanceId(instance), &directory.log()).unwrap();
         fs::remove_dir_all(directory.root()).unwrap();
     }
 

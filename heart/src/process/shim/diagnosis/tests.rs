@@ -58,10 +58,7 @@ fn missing_program_is_reported_with_the_path() {
     let fixture = Fixture::new();
     let path = fixture.path();
 
-    assert_eq!(
-        fixture.explain("python").unwrap(),
-        format!("there is no `python` in the PATH of this node, {path}")
-    );
+    assert_eq!(fixture.explain("python").unwrap(), format!("there is no `python` in the PATH of this node, {path}"));
     fixture.file("bin/python3", "");
     assert_eq!(
         fixture.explain("python").unwrap(),
@@ -69,10 +66,7 @@ fn missing_program_is_reported_with_the_path() {
     );
     fixture.file("code/run.sh", "");
     assert!(fixture.explain("run.sh").unwrap().ends_with("`./run.sh`"));
-    assert_eq!(
-        fixture.explain("bin/serve").unwrap(),
-        "there is no file `bin/serve`"
-    );
+    assert_eq!(fixture.explain("bin/serve").unwrap(), "there is no file `bin/serve`");
 }
 
 #[test]
@@ -118,12 +112,7 @@ fn windows_line_endings_are_distinguished_from_a_missing_interpreter() {
         assert!(reason.starts_with(expected), "{reason}");
     }
     fixture.file("code/start", b"\xef\xbb\xbf#!/bin/sh\n");
-    assert!(
-        fixture
-            .explain("./start")
-            .unwrap()
-            .contains("byte order mark")
-    );
+    assert!(fixture.explain("./start").unwrap().contains("byte order mark"));
 }
 
 #[test]
@@ -131,24 +120,14 @@ fn file_that_is_not_a_program_is_reported_with_its_type() {
     let fixture = Fixture::new();
     fs::create_dir(fixture.0.path().join("code/bin")).unwrap();
     fs::write(fixture.0.path().join("code/app.py"), "print()").unwrap();
-    symlink(
-        "/opt/python/bin/python3.9",
-        fixture.0.path().join("code/python"),
-    )
-    .unwrap();
+    symlink("/opt/python/bin/python3.9", fixture.0.path().join("code/python")).unwrap();
     fixture.file("code/empty", "");
     fixture.file("code/text", "echo hello\n");
 
     for (program, reason) in [
         ("./bin", "`bin` is a directory"),
-        (
-            "./app.py",
-            "`app.py` is not executable: run `chmod +x app.py`, or start the command with its interpreter",
-        ),
-        (
-            "./python",
-            "`python` is a link to /opt/python/bin/python3.9, which does not exist on this node",
-        ),
+        ("./app.py", "`app.py` is not executable: run `chmod +x app.py`, or start the command with its interpreter"),
+        ("./python", "`python` is a link to /opt/python/bin/python3.9, which does not exist on this node"),
         ("./empty", "`empty` is empty"),
         (
             "./text",
@@ -171,27 +150,15 @@ fn binary_for_another_architecture_or_os_is_reported() {
     other[18..20].copy_from_slice(&[0xf3, 0x7f]);
     fixture.file("code/other", other);
     let reason = fixture.explain("./other").unwrap();
-    assert!(
-        reason.starts_with("`other` was built for another processor"),
-        "{reason}"
-    );
+    assert!(reason.starts_with("`other` was built for another processor"), "{reason}");
 
-    let loader = native
-        .windows(4)
-        .position(|bytes| bytes == b"/lib")
-        .unwrap();
+    let loader = native.windows(4).position(|bytes| bytes == b"/lib").unwrap();
     let mut foreign = native;
     foreign[loader..loader + 4].copy_from_slice(b"/bil");
     fixture.file("code/strange", foreign);
     let reason = fixture.explain("./strange").unwrap();
-    assert!(
-        reason.starts_with("`strange` needs the loader /bil"),
-        "{reason}"
-    );
+    assert!(reason.starts_with("`strange` needs the loader /bil"), "{reason}");
 
     fixture.file("code/server.exe", "MZ…");
-    assert_eq!(
-        fixture.explain("./server.exe").unwrap(),
-        "`server.exe` was built for Windows: build it for Linux"
-    );
+    assert_eq!(fixture.explain("./server.exe").unwrap(), "`server.exe` was built for Windows: build it for Linux");
 }

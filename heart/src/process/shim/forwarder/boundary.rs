@@ -33,7 +33,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Link-local addresses with the metadata of most clouds, that of Alibaba and Azure, and those for many machines.
 const CLOSED_V4: &str = "169.254.0.0/16, 100.100.100.200, 168.63.129.16, 0.0.0.0/8, 224.0.0.0/3";
 /// The same for IPv6, with the metadata of AWS, Google, Oracle, Scaleway and Linode.
-const CLOSED_V6: &str = "fe80::/10, ff00::/8, fd00:ec2::254, fd20:ce::254, fd00:c1::a9fe:a9fe, fd00:42::42, fd00:a9fe:a9fe::1";
+const CLOSED_V6: &str =
+    "fe80::/10, ff00::/8, fd00:ec2::254, fd20:ce::254, fd00:c1::a9fe:a9fe, fd00:42::42, fd00:a9fe:a9fe::1";
 
 /// The addresses of each offered server.
 type ServerAddresses = BTreeMap<String, Vec<SocketAddr>>;
@@ -49,11 +50,7 @@ pub(super) struct BoundaryKeeper {
 
 impl BoundaryKeeper {
     /// Installs the rules, and keeps them up to date. The program must not start if this fails.
-    pub(super) async fn start(
-        confined: &Confined,
-        netns: &NetnsThread,
-        pace: Pace,
-    ) -> io::Result<Arc<Self>> {
+    pub(super) async fn start(confined: &Confined, netns: &NetnsThread, pace: Pace) -> io::Result<Arc<Self>> {
         let keeper = Arc::new(Self {
             confined: confined.clone(),
             netns: netns.clone(),
@@ -70,10 +67,7 @@ impl BoundaryKeeper {
     /// True if the program may reach this address on the node's loopback interface.
     pub(super) fn leads_to_node(&self, address: SocketAddr) -> bool {
         let installed = self.installed.lock();
-        address.ip().is_loopback()
-            && installed
-                .as_ref()
-                .is_some_and(|boundary| boundary.open.contains(&address))
+        address.ip().is_loopback() && installed.as_ref().is_some_and(|boundary| boundary.open.contains(&address))
     }
 
     async fn follow(self: Arc<Self>, mut servers: ServerAddresses, mut pace: Pace) {
@@ -102,20 +96,13 @@ impl BoundaryKeeper {
     }
 
     async fn update(&self, servers: &ServerAddresses) -> io::Result<()> {
-        let of_node = self
-            .file
-            .get()
-            .ok_or_else(|| io::Error::other("the addresses of the cluster are unknown"))?;
+        let of_node = self.file.get().ok_or_else(|| io::Error::other("the addresses of the cluster are unknown"))?;
         let mut wanted = Boundary::clone(&of_node);
         wanted.open.extend(servers.values().flatten());
-        wanted.open.retain(|open| {
-            !open.ip().is_loopback() || !self.confined.own_ports.contains(&open.port())
-        });
+        wanted.open.retain(|open| !open.ip().is_loopback() || !self.confined.own_ports.contains(&open.port()));
         if self.installed.lock().as_ref() != Some(&wanted) {
             let rules = rules(&wanted);
-            self.netns
-                .run(move || run_tool("nft", &["-f", "-"], &rules))
-                .await?;
+            self.netns.run(move || run_tool("nft", &["-f", "-"], &rules)).await?;
             *self.installed.lock() = Some(wanted);
         }
         Ok(())
@@ -128,39 +115,20 @@ impl BoundaryKeeper {
 fn rules(boundary: &Boundary) -> String {
     let open = |is_wanted: fn(&IpAddr) -> bool| -> Vec<String> {
         let wanted = boundary.open.iter().filter(|open| is_wanted(&open.ip()));
-        wanted
-            .map(|open| format!("{} . {}", open.ip(), open.port()))
-            .collect()
+        wanted.map(|open| format!("{} . {}", open.ip(), open.port())).collect()
     };
     let closed = |is_wanted: fn(&IpAddr) -> bool| -> Vec<String> {
-        boundary
-            .closed
-            .iter()
-            .copied()
-            .filter(is_wanted)
-            .map(|ip| ip.to_string())
-            .collect()
+        boundary.closed.iter().copied().filter(is_wanted).map(|ip| ip.to_string()).collect()
     };
     // An empty set is a syntax error.
     let rule = |key: &str, elements: Vec<String>, action: &str| match elements.as_slice() {
         [] => String::new(),
         elements => format!("{key} {{ {} }} {action}", elements.join(", ")),
     };
-    let to_node = rule(
-        "ip daddr . tcp dport",
-        open(|ip| ip.is_ipv4() && ip.is_loopback()),
-        &format!("dnat ip to {RELAY}"),
-    );
-    let open_v4 = rule(
-        "meta l4proto { 6, 17 } ip daddr . th dport",
-        open(IpAddr::is_ipv4),
-        "accept",
-    );
-    let open_v6 = rule(
-        "meta l4proto { 6, 17 } ip6 daddr . th dport",
-        open(IpAddr::is_ipv6),
-        "accept",
-    );
+    let to_node =
+        rule("ip daddr . tcp dport", open(|ip| ip.is_ipv4() && ip.is_loopback()), &format!("dnat ip to {RELAY}"));
+    let open_v4 = rule("meta l4proto { 6, 17 } ip daddr . th dport", open(IpAddr::is_ipv4), "accept");
+    let open_v6 = rule("meta l4proto { 6, 17 } ip6 daddr . th dport", open(IpAddr::is_ipv6), "accept");
     let nodes_v4 = rule("ip daddr", closed(IpAddr::is_ipv4), "goto closed");
     let nodes_v6 = rule("ip6 daddr", closed(IpAddr::is_ipv6), "goto closed");
     format!(

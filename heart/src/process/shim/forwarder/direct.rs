@@ -60,9 +60,8 @@ impl DirectPaths {
     /// Opens and closes paths. Returns false if another call must follow soon.
     pub(super) async fn update(&mut self, peers: &[(Ipv4Addr, Peer)]) -> bool {
         let paths = |port_of: &dyn Fn(&Peer) -> Option<u16>| -> Vec<Path> {
-            let path = |(address, peer): &(Ipv4Addr, Peer)| {
-                Some((SocketAddrV4::new(*address, peer.port), port_of(peer)?))
-            };
+            let path =
+                |(address, peer): &(Ipv4Addr, Peer)| Some((SocketAddrV4::new(*address, peer.port), port_of(peer)?));
             peers.iter().filter_map(path).collect()
         };
         let mut wanted = paths(&|peer| peer.local_port);
@@ -84,16 +83,10 @@ impl DirectPaths {
     async fn install(&mut self, wanted: Vec<Path>, primaries: &[Path]) -> io::Result<()> {
         if wanted != self.installed {
             let paths = wanted.clone();
-            self.netns
-                .run(move || interfaces::set_paths("servers", &paths))
-                .await?;
+            self.netns.run(move || interfaces::set_paths("servers", &paths)).await?;
             self.installed = wanted;
         }
-        while let Some(&former) = self
-            .to_primaries
-            .iter()
-            .find(|path| !primaries.contains(path))
-        {
+        while let Some(&former) = self.to_primaries.iter().find(|path| !primaries.contains(path)) {
             // A server that has only lost its standby keeps its path.
             if !self.installed.contains(&former) {
                 self.cut(former.0).await?;
@@ -105,13 +98,7 @@ impl DirectPaths {
 
     /// Aborts the connections to an address inside.
     async fn cut(&self, address: SocketAddrV4) -> io::Result<()> {
-        let cut = move || {
-            run_tool(
-                "ss",
-                &["--kill", "--tcp", "--numeric", "dst", &address.to_string()],
-                "",
-            )
-        };
+        let cut = move || run_tool("ss", &["--kill", "--tcp", "--numeric", "dst", &address.to_string()], "");
         self.netns.run(cut).await.map(drop)
     }
 
@@ -135,9 +122,7 @@ impl DirectPaths {
             empty @ None => {
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
                 let path = (PROBE, listener.local_addr()?.port());
-                self.netns
-                    .run(move || interfaces::set_paths("probe", &[path]))
-                    .await?;
+                self.netns.run(move || interfaces::set_paths("probe", &[path])).await?;
                 empty.insert(listener)
             }
         };

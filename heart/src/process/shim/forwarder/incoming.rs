@@ -22,8 +22,7 @@ use super::pace::Activity;
 use super::{NetnsThread, listen, socket};
 use crate::machine::directories::{Directories, WorkDirectory};
 use crate::machine::listening::{
-    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, SLOW_POLL_INTERVAL, listening_addresses,
-    ports_with_full_queues,
+    FAST_POLL_INTERVAL, FAST_POLL_PERIOD, SLOW_POLL_INTERVAL, listening_addresses, ports_with_full_queues,
 };
 use crate::process::shim::interfaces::VISITOR;
 use crate::process::shim::relay;
@@ -53,8 +52,7 @@ pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
     let listener = local::listen(&network.directory, local::FORWARDER_SOCKET);
     // The heart nudges only instances, and not builds or one-off commands.
     let instances = Directories::new(network.heart.clone()).instances();
-    let activity =
-        Activity::new(listener.is_ok() && network.directory.parent() == Some(&instances));
+    let activity = Activity::new(listener.is_ok() && network.directory.parent() == Some(&instances));
     let ports = Arc::new(ProgramPorts {
         netns: netns.clone(),
         main: Mutex::default(),
@@ -69,11 +67,7 @@ pub(super) fn start(network: &Network, netns: &NetnsThread) -> Activity {
     // On a full disk, the allocated port still works.
     if let Ok(listener) = listener {
         tokio::spawn(async move {
-            relay::serve(
-                || listener.accept(),
-                |client| Arc::clone(&ports).hand_over(client),
-            )
-            .await;
+            relay::serve(|| listener.accept(), |client| Arc::clone(&ports).hand_over(client)).await;
         });
     }
     activity
@@ -88,8 +82,7 @@ impl ProgramPorts {
         loop {
             // If the check itself fails, nothing changes.
             if let Ok(bound) = self.netns.run(move || listening_addresses(port)).await {
-                *self.main.lock() =
-                    choose_target(&bound).map(|address| SocketAddr::new(address, port));
+                *self.main.lock() = choose_target(&bound).map(|address| SocketAddr::new(address, port));
                 if let Some(task) = serving.take_if(|_| bound.is_empty()) {
                     task.abort();
                 }
@@ -100,28 +93,18 @@ impl ProgramPorts {
                 {
                     let ports = Arc::clone(&self);
                     serving = Some(tokio::spawn(async move {
-                        relay::serve(
-                            || listener.accept(),
-                            |client| Arc::clone(&ports).forward(client),
-                        )
-                        .await;
+                        relay::serve(|| listener.accept(), |client| Arc::clone(&ports).forward(client)).await;
                     }));
                 }
             }
             if serving.is_some() {
-                if self.may_be_full.swap(false, Ordering::Relaxed)
-                    && self.report_overload(port).await
-                {
+                if self.may_be_full.swap(false, Ordering::Relaxed) && self.report_overload(port).await {
                     self.note_connection();
                 }
                 pace.wait(LISTEN_CHECK_INTERVAL).await;
                 continue;
             }
-            let delay = if begin.elapsed() < FAST_POLL_PERIOD {
-                FAST_POLL_INTERVAL
-            } else {
-                SLOW_POLL_INTERVAL
-            };
+            let delay = if begin.elapsed() < FAST_POLL_PERIOD { FAST_POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
             host::delay(delay).await;
         }
     }
@@ -147,10 +130,7 @@ impl ProgramPorts {
 
     async fn hand_over(self: Arc<Self>, mut client: UnixStream) -> io::Result<()> {
         // A nudge of the heart names no port.
-        let port = client
-            .read_u16()
-            .await
-            .inspect_err(|_| self.activity.note())?;
+        let port = client.read_u16().await.inspect_err(|_| self.activity.note())?;
         self.note_connection();
         let target = self.find(port).await?;
         let socket = self.netns.socket(target).await?;
@@ -180,11 +160,7 @@ impl ProgramPorts {
 
     async fn forward(self: Arc<Self>, mut client: TcpStream) -> io::Result<()> {
         self.note_connection();
-        let port = if self.declared.is_empty() {
-            0
-        } else {
-            requested_port(&mut client).await.unwrap_or(0)
-        };
+        let port = if self.declared.is_empty() { 0 } else { requested_port(&mut client).await.unwrap_or(0) };
         let server = async {
             if port != 0 && !self.declared.contains(&port) {
                 return Err(io::ErrorKind::ConnectionRefused.into());
@@ -212,10 +188,7 @@ impl ProgramPorts {
 /// Reads the preamble in which a router names a port. Any other data stays unread.
 async fn requested_port(client: &mut TcpStream) -> Option<u16> {
     let mut first = [0; PORT_PREAMBLE.len()];
-    timeout(PREAMBLE_TIMEOUT, client.peek(&mut first))
-        .await
-        .ok()?
-        .ok()?;
+    timeout(PREAMBLE_TIMEOUT, client.peek(&mut first)).await.ok()?.ok()?;
     if first != PORT_PREAMBLE {
         return None;
     }

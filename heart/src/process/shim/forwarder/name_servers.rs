@@ -21,25 +21,15 @@ const QUERY_MAX_BYTES: usize = 4096;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn start(servers: &[IpAddr], netns: &NetnsThread) -> io::Result<()> {
-    for server in servers
-        .iter()
-        .map(|address| SocketAddr::new(*address, DNS_PORT))
-    {
+    for server in servers.iter().map(|address| SocketAddr::new(*address, DNS_PORT)) {
         let listener = netns.listen(server).await?;
         let forward = move |client| async move {
-            relay::join(
-                Stream::Left(client),
-                TcpStream::connect(server).await.map(Stream::Left),
-            )
-            .await
+            relay::join(Stream::Left(client), TcpStream::connect(server).await.map(Stream::Left)).await
         };
         tokio::spawn(async move { relay::serve(|| listener.accept(), forward).await });
         let queries = netns.run(move || std::net::UdpSocket::bind(server)).await?;
         queries.set_nonblocking(true)?;
-        tokio::spawn(relay_queries(
-            Arc::new(UdpSocket::from_std(queries)?),
-            server,
-        ));
+        tokio::spawn(relay_queries(Arc::new(UdpSocket::from_std(queries)?), server));
     }
     Ok(())
 }

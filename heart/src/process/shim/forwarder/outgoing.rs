@@ -52,11 +52,7 @@ struct Peers {
     boundary: Option<Arc<BoundaryKeeper>>,
 }
 
-pub(super) async fn start(
-    network: &Network,
-    netns: &NetnsThread,
-    activity: Activity,
-) -> io::Result<()> {
+pub(super) async fn start(network: &Network, netns: &NetnsThread, activity: Activity) -> io::Result<()> {
     let pace = activity.pace();
     let boundary = match &network.confined {
         Some(confined) => Some(BoundaryKeeper::start(confined, netns, activity.pace()).await?),
@@ -75,34 +71,20 @@ pub(super) async fn start(
             return Err(error);
         }
         // Without root, nftables is optional. Then each peer has only its usual port.
-        Err(_) => network
-            .peers
-            .iter()
-            .map(|one| (one.address, one.peer.port).into())
-            .collect(),
+        Err(_) => network.peers.iter().map(|one| (one.address, one.peer.port).into()).collect(),
     };
     for address in addresses {
         let (listener, peers) = (netns.listen(address).await?, Arc::clone(&peers));
         tokio::spawn(async move {
-            relay::serve(
-                || listener.accept(),
-                |client| Arc::clone(&peers).forward(client),
-            )
-            .await;
+            relay::serve(|| listener.accept(), |client| Arc::clone(&peers).forward(client)).await;
         });
     }
-    let mut direct = network
-        .has_veth
-        .then(|| DirectPaths::new(netns.clone(), network.node));
+    let mut direct = network.has_veth.then(|| DirectPaths::new(netns.clone(), network.node));
     // The first connections of a program often last as long as it does.
     if let Some(direct) = &mut direct {
         direct.update(&peers.current()).await;
     }
-    tokio::spawn(peers.follow(
-        direct,
-        (network.directory.join("hosts"), network.peers.len()),
-        pace,
-    ));
+    tokio::spawn(peers.follow(direct, (network.directory.join("hosts"), network.peers.len()), pace));
     Ok(())
 }
 
@@ -120,9 +102,7 @@ impl Peers {
 
     fn current(&self) -> Vec<(Ipv4Addr, Peer)> {
         self.refresh();
-        peer_addresses()
-            .zip(self.all.borrow().iter().cloned())
-            .collect()
+        peer_addresses().zip(self.all.borrow().iter().cloned()).collect()
     }
 
     /// Keeps the direct paths up to date, and the names of all peers after the first `named` ones.
@@ -144,40 +124,28 @@ impl Peers {
             {
                 pace.repeat();
             }
-            let is_urgent = all
-                .iter()
-                .any(|(_, peer)| peer.fails_over || peer.local_port.is_some());
-            pace.wait(if is_urgent { SHORT_DELAY } else { LONG_DELAY })
-                .await;
+            let is_urgent = all.iter().any(|(_, peer)| peer.fails_over || peer.local_port.is_some());
+            pace.wait(if is_urgent { SHORT_DELAY } else { LONG_DELAY }).await;
         }
     }
 
     async fn forward(self: Arc<Self>, client: TcpStream) -> io::Result<()> {
         let wanted = relay::original_destination(&client)?;
-        if self
-            .boundary
-            .as_ref()
-            .is_some_and(|boundary| boundary.leads_to_node(wanted))
-        {
+        if self.boundary.as_ref().is_some_and(|boundary| boundary.leads_to_node(wanted)) {
             let server = TcpStream::connect(wanted).await.map(Stream::Left);
             return relay::join(Stream::Left(client), server).await;
         }
         self.refresh();
         let mut changes = self.all.subscribe();
-        let index = peer_addresses()
-            .take(changes.borrow().len())
-            .position(|address| address == wanted.ip());
+        let index = peer_addresses().take(changes.borrow().len()).position(|address| address == wanted.ip());
         let index = index.ok_or(io::ErrorKind::NotFound)?;
         let peer = changes.borrow().get(index).cloned().unwrap_or_default();
         // If the machine of an old primary is dead, its clients would wait for many minutes.
-        let is_outdated = |all: &Vec<Peer>| {
-            all[index].port == 0 || peer.fails_over && all[index].targets != peer.targets
-        };
+        let is_outdated =
+            |all: &Vec<Peer>| all[index].port == 0 || peer.fails_over && all[index].targets != peer.targets;
         let forwarding = async {
-            let connected = timeout(PEER_TIMEOUT, self.connect(index, wanted.port()))
-                .await
-                .map_err(io::Error::from)
-                .flatten();
+            let connected =
+                timeout(PEER_TIMEOUT, self.connect(index, wanted.port())).await.map_err(io::Error::from).flatten();
             let target = connected.as_ref().ok().map(|(_, target)| *target);
             tokio::select! {
                 ended = relay::join(Stream::Left(client), connected.map(|(server, _)| server)) => ended,
@@ -216,13 +184,7 @@ impl Peers {
     async fn wake(&self, peer: &Peer, target: Destination) {
         if let Some(instance) = peer.sleep.and(target.instance) {
             // An instance stays awake while its agent is dead, so a connection is tried in any case.
-            drop(
-                timeout(
-                    WAKE_TIMEOUT,
-                    self.dialer.wake(instance, target.address.ip()),
-                )
-                .await,
-            );
+            drop(timeout(WAKE_TIMEOUT, self.dialer.wake(instance, target.address.ip())).await);
         }
     }
 
@@ -241,15 +203,10 @@ fn merge(known: &[Peer], listed: &[Peer]) -> Vec<Peer> {
     let mut rest = listed.to_vec();
     let mut merged: Vec<Peer> = known
         .iter()
-        .map(
-            |old| match rest.iter().position(|new| new.names == old.names) {
-                Some(index) => rest.remove(index),
-                None => Peer {
-                    names: old.names.clone(),
-                    ..Peer::default()
-                },
-            },
-        )
+        .map(|old| match rest.iter().position(|new| new.names == old.names) {
+            Some(index) => rest.remove(index),
+            None => Peer { names: old.names.clone(), ..Peer::default() },
+        })
         .collect();
     merged.append(&mut rest);
     merged
@@ -267,13 +224,7 @@ async fn destinations(peer: &Peer, port: u16) -> Vec<Destination> {
         .collect();
     if all.is_empty() {
         for target in &peer.targets {
-            all.extend(
-                lookup_host(target)
-                    .await
-                    .into_iter()
-                    .flatten()
-                    .map(Destination::from),
-            );
+            all.extend(lookup_host(target).await.into_iter().flatten().map(Destination::from));
         }
     }
     all
@@ -282,16 +233,9 @@ async fn destinations(peer: &Peer, port: u16) -> Vec<Destination> {
 /// Adds names to the sandbox's `/etc/hosts`. It is mounted and in use, so it is neither replaced nor emptied.
 fn add_hosts(path: &std::path::Path, added: &[(Ipv4Addr, Peer)]) -> io::Result<()> {
     let old = fs::read_to_string(path)?;
-    let lines: Vec<String> = added
-        .iter()
-        .map(|(address, peer)| format!("{address} {}\n", peer.names.join(" ")))
-        .collect();
-    let text = [
-        old.split(ADDED_HOSTS).next().unwrap_or_default(),
-        ADDED_HOSTS,
-        &lines.concat(),
-    ]
-    .concat();
+    let lines: Vec<String> =
+        added.iter().map(|(address, peer)| format!("{address} {}\n", peer.names.join(" "))).collect();
+    let text = [old.split(ADDED_HOSTS).next().unwrap_or_default(), ADDED_HOSTS, &lines.concat()].concat();
     let mut file = File::options().write(true).open(path)?;
     file.write_all(text.as_bytes())?;
     file.set_len(text.len() as u64)

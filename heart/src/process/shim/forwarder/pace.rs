@@ -30,10 +30,7 @@ pub(super) struct Pace {
 
 impl Activity {
     pub(super) fn new(may_rest: bool) -> Self {
-        Self {
-            signal: watch::Sender::new(()),
-            may_rest,
-        }
+        Self { signal: watch::Sender::new(()), may_rest }
     }
 
     /// Asks each loop for another round.
@@ -43,11 +40,7 @@ impl Activity {
 
     /// The pace of a loop whose first round begins now.
     pub(super) fn pace(&self) -> Pace {
-        Pace {
-            signal: self.signal.subscribe(),
-            may_rest: self.may_rest,
-            last_round: Instant::now(),
-        }
+        Pace { signal: self.signal.subscribe(), may_rest: self.may_rest, last_round: Instant::now() }
     }
 }
 

@@ -27,8 +27,8 @@ impl Decoding {
     /// All different readings of `output`.
     pub(super) fn all_of(output: &[u8]) -> Vec<Self> {
         let mut all = vec![Self::without_control_codes(output)];
-        let decoders = std::iter::repeat_n((&b"\\"[..], unescape as Decode), JSON_DEPTH)
-            .chain([(&b"%+"[..], unquote as Decode)]);
+        let decoders =
+            std::iter::repeat_n((&b"\\"[..], unescape as Decode), JSON_DEPTH).chain([(&b"%+"[..], unquote as Decode)]);
         for (marks, decode) in decoders {
             all.extend(all.last().and_then(|last| last.decoded(marks, decode)));
         }
@@ -49,11 +49,7 @@ impl Decoding {
     fn without_control_codes(output: &[u8]) -> Self {
         let is_code = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
         if !output.iter().any(is_code) {
-            return Self {
-                bytes: output.to_vec(),
-                ends: (1..=output.len()).collect(),
-                read: output.len(),
-            };
+            return Self { bytes: output.to_vec(), ends: (1..=output.len()).collect(), read: output.len() };
         }
         let mut decoding = Self::default();
         let mut stripper = StripBytes::new();
@@ -77,10 +73,7 @@ impl Decoding {
         if !self.bytes.iter().any(|byte| marks.contains(byte)) {
             return None;
         }
-        let mut next = Self {
-            read: self.read,
-            ..Self::default()
-        };
+        let mut next = Self { read: self.read, ..Self::default() };
         let mut at = 0;
         while at < self.bytes.len() {
             let Some(length) = decode(&self.bytes[at..], &mut next.bytes) else {
@@ -101,9 +94,7 @@ impl Decoding {
 /// Parses exactly `count` hexadecimal digits.
 fn hexadecimal(digits: &[u8], count: usize) -> Result<u32, MissingDigits> {
     let digits = &digits[..digits.len().min(count)];
-    let value = digits.iter().try_fold(0, |value, digit| {
-        Some(value * 16 + char::from(*digit).to_digit(16)?)
-    });
+    let value = digits.iter().try_fold(0, |value, digit| Some(value * 16 + char::from(*digit).to_digit(16)?));
     match value {
         Some(value) if digits.len() == count => Ok(value),
         Some(_) => Err(MissingDigits::NotArrived),
@@ -133,9 +124,7 @@ fn unescape(text: &[u8], output: &mut Vec<u8>) -> Option<usize> {
                 Ok(second) if is_surrogate && (0xdc00..0xe000).contains(&second) => Some(second),
                 _ => None,
             };
-            let code = second.map_or(first, |second| {
-                0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00)
-            });
+            let code = second.map_or(first, |second| 0x10000 + ((first - 0xd800) << 10) + (second - 0xdc00));
             let letter = char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER);
             output.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
             Some(if second.is_some() { 12 } else { 6 })
@@ -183,10 +172,7 @@ mod tests {
         assert_eq!(decodings("a b"), ["a b"]);
         assert_eq!(decodings("a\u{1b}[31mb"), ["ab"]);
         assert_eq!(decodings("%2fa%zz+"), ["%2fa%zz+", "/a%zz "]);
-        assert_eq!(
-            decodings(r#"\"\u00FC\/\ud83d\udd11\n"#),
-            [r#"\"\u00FC\/\ud83d\udd11\n"#, "\"ü/🔑\\n"]
-        );
+        assert_eq!(decodings(r#"\"\u00FC\/\ud83d\udd11\n"#), [r#"\"\u00FC\/\ud83d\udd11\n"#, "\"ü/🔑\\n"]);
         assert_eq!(decodings(r#"\\\""#), [r#"\\\""#, r#"\""#, "\""]);
     }
 

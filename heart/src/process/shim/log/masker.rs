@@ -28,12 +28,7 @@ pub(crate) struct Masker {
 impl Masker {
     /// The state at the beginning of a stream.
     pub(crate) fn new(masks: Arc<Masks>) -> Self {
-        Self {
-            masks,
-            pending: Vec::new(),
-            covered: 0,
-            is_masked: false,
-        }
+        Self { masks, pending: Vec::new(), covered: 0, is_masked: false }
     }
 
     /// Takes the next bytes of the stream, and appends to `output` what is certainly not the beginning of a secret.
@@ -114,26 +109,11 @@ mod tests {
         let secret = "pä\"ss/w\\rd 4%1+🔑";
         for (written, output) in [
             ("as it is: pä\"ss/w\\rd 4%1+🔑.", "as it is: •••."),
-            (
-                "a colour: pä\"s\u{1b}[1;31ms/w\\rd 4%1+🔑\u{1b}[0m.",
-                "a colour: •••\u{1b}[0m.",
-            ),
-            (
-                r#"{"python": "p\u00e4\"ss/w\\rd 4%1+\ud83d\udd11"}"#,
-                r#"{"python": "•••"}"#,
-            ),
-            (
-                r#"{"php": "p\u00E4\"ss\/w\\rd 4%1+\uD83D\uDD11"}"#,
-                r#"{"php": "•••"}"#,
-            ),
-            (
-                r#"{"body": "{\"a\": \"pä\\\"ss/w\\\\rd 4%1+🔑\"}"}"#,
-                r#"{"body": "{\"a\": \"•••\"}"}"#,
-            ),
-            (
-                "/?a=p%C3%A4%22ss%2fw%5Crd+4%251%2B%F0%9F%94%91&b=1",
-                "/?a=•••&b=1",
-            ),
+            ("a colour: pä\"s\u{1b}[1;31ms/w\\rd 4%1+🔑\u{1b}[0m.", "a colour: •••\u{1b}[0m."),
+            (r#"{"python": "p\u00e4\"ss/w\\rd 4%1+\ud83d\udd11"}"#, r#"{"python": "•••"}"#),
+            (r#"{"php": "p\u00E4\"ss\/w\\rd 4%1+\uD83D\uDD11"}"#, r#"{"php": "•••"}"#),
+            (r#"{"body": "{\"a\": \"pä\\\"ss/w\\\\rd 4%1+🔑\"}"}"#, r#"{"body": "{\"a\": \"•••\"}"}"#),
+            ("/?a=p%C3%A4%22ss%2fw%5Crd+4%251%2B%F0%9F%94%91&b=1", "/?a=•••&b=1"),
         ] {
             assert_eq!(masked(&[secret], &[written.as_bytes()]), output);
             let bytes: Vec<&[u8]> = written.as_bytes().chunks(1).collect();

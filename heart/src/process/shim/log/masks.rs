@@ -43,11 +43,7 @@ impl Masks {
         // The default kind needs quadratic time and memory.
         let mut builder = AhoCorasick::builder();
         let builder = builder.kind(Some(AhoCorasickKind::ContiguousNFA));
-        Some(Self {
-            finder: builder.build(&chunks).ok()?,
-            chunks,
-            longest,
-        })
+        Some(Self { finder: builder.build(&chunks).ok()?, chunks, longest })
     }
 
     /// The ranges of the output that contain secrets.
@@ -71,9 +67,7 @@ impl Masks {
         let mut offsets = (length + 1).saturating_sub(self.longest)..length;
         let is_prefix = |offset: &usize| {
             let rest = &decoding.bytes[*offset..];
-            let next = self
-                .chunks
-                .partition_point(|chunk| chunk.as_slice() <= rest);
+            let next = self.chunks.partition_point(|chunk| chunk.as_slice() <= rest);
             let next = self.chunks.get(next);
             next.is_some_and(|chunk| chunk.starts_with(rest))
         };

@@ -67,10 +67,7 @@ pub(crate) enum Step {
 /// because there must be only one writer at a time.
 pub(crate) fn append_line(directory: &Path, limits: LogLimits, line: &str) -> io::Result<()> {
     // Old segments are left to the next run, which knows the application's limits.
-    let limits = LogLimits {
-        segments: u32::MAX,
-        ..limits
-    };
+    let limits = LogLimits { segments: u32::MAX, ..limits };
     let mut writer = Writer::open(directory, limits)?;
     let last = read(directory, length(directory)?.saturating_sub(1), 1)?;
     let text = match last.bytes.as_slice() {
@@ -88,23 +85,13 @@ impl Writer {
         let start = segments(directory)?.last().map_or(0, |last| last.start);
         let (file, times) = open_segment(&Segment::at(directory, start))?;
         let written = file.metadata()?.len();
-        Ok(Self {
-            directory: directory.to_owned(),
-            limits,
-            file,
-            times,
-            start,
-            written,
-            masking: None,
-        })
+        Ok(Self { directory: directory.to_owned(), limits, file, times, start, written, masking: None })
     }
 
     /// Masks these texts in all further output.
     pub(crate) fn masking<'a>(mut self, secrets: impl IntoIterator<Item = &'a String>) -> Self {
-        self.masking = Masks::of(secrets).map(|masks| MaskingState {
-            masker: Masker::new(Arc::new(masks)),
-            pending: Vec::new(),
-        });
+        self.masking =
+            Masks::of(secrets).map(|masks| MaskingState { masker: Masker::new(Arc::new(masks)), pending: Vec::new() });
         self
     }
 

@@ -31,10 +31,7 @@ enum Event {
 /// The position of the last commit up to a time at which the live database existed. None if the log has no later commit,
 /// which the server will report.
 pub(super) fn of_time(program: &Path, data: &Path, time: &str) -> io::Result<Option<u64>> {
-    let time: DateTime = time
-        .trim_end_matches('Z')
-        .parse()
-        .map_err(io::Error::other)?;
+    let time: DateTime = time.trim_end_matches('Z').parse().map_err(io::Error::other)?;
     let log = Log::open(program, data)?;
     let Some(mut stop) = log.last_commit_before(|_, at| at > time)? else {
         return Ok(None);
@@ -50,16 +47,12 @@ pub(super) fn of_time(program: &Path, data: &Path, time: &str) -> io::Result<Opt
     if let Some(transaction) = drop_of_live(events.range(..stop).map(|(_, event)| *event))
         && let Some(beginning) = log.find(&format!("--xid={transaction}"), |_| true)?
     {
-        stop = log
-            .last_commit_before(|position, _| position > beginning)?
-            .unwrap_or(stop);
+        stop = log.last_commit_before(|position, _| position > beginning)?.unwrap_or(stop);
     }
     // Before the end of the base backup, the files are not consistent.
     let label = fs::read_to_string(data.join("backup_label"))?;
     let is_own = |start: &str| label.contains(&format!("START WAL LOCATION: {} ", start.trim()));
-    let consistent = log.find("--rmgr=XLOG", |record| {
-        record.text.strip_prefix("BACKUP_END ").is_some_and(is_own)
-    })?;
+    let consistent = log.find("--rmgr=XLOG", |record| record.text.strip_prefix("BACKUP_END ").is_some_and(is_own))?;
     Ok(consistent.map(|consistent| stop.max(consistent)))
 }
 
@@ -78,11 +71,7 @@ fn drop_of_live(events: impl Iterator<Item = Event>) -> Option<u32> {
     dropping
 }
 
-fn event(
-    &Record {
-        text, transaction, ..
-    }: &Record<'_>,
-) -> Option<Event> {
+fn event(&Record { text, transaction, .. }: &Record<'_>) -> Option<Event> {
     if let Some(directories) = text.strip_prefix("DROP dir ") {
         let oid = directories.rsplit('/').next()?.trim().parse().ok()?;
         return Some(Event::Dropped { oid, transaction });
@@ -92,11 +81,7 @@ fn event(
 }
 
 fn commit_time(text: &str) -> Option<DateTime> {
-    text.strip_prefix("COMMIT ")?
-        .split_once(" UTC")?
-        .0
-        .parse()
-        .ok()
+    text.strip_prefix("COMMIT ")?.split_once(" UTC")?.0.parse().ok()
 }
 
 /// The unpacked log, as `pg_waldump` reads it.
@@ -127,17 +112,11 @@ impl Log {
             symlink(segment, link)?;
         }
         let ends = [segments.keys().next(), segments.keys().next_back()];
-        Ok(Self {
-            program: server.with_file_name("pg_waldump"),
-            range: ends.into_iter().flatten().cloned().collect(),
-        })
+        Ok(Self { program: server.with_file_name("pg_waldump"), range: ends.into_iter().flatten().cloned().collect() })
     }
 
     /// The position of the commit that precedes the first late one, or 0. None if no commit is late.
-    fn last_commit_before(
-        &self,
-        is_late: impl Fn(u64, DateTime) -> bool,
-    ) -> io::Result<Option<u64>> {
+    fn last_commit_before(&self, is_late: impl Fn(u64, DateTime) -> bool) -> io::Result<Option<u64>> {
         let (mut last, mut current) = (0, 0);
         let late = self.find("--rmgr=Transaction", |record| {
             commit_time(record.text).is_some_and(|at| {
@@ -149,11 +128,7 @@ impl Log {
     }
 
     /// The position of the first wanted record, among those that an option of the program selects.
-    fn find(
-        &self,
-        filter: &str,
-        mut is_wanted: impl FnMut(&Record<'_>) -> bool,
-    ) -> io::Result<Option<u64>> {
+    fn find(&self, filter: &str, mut is_wanted: impl FnMut(&Record<'_>) -> bool) -> io::Result<Option<u64>> {
         let mut found = None;
         let mut reader = Command::new(&self.program)
             .arg(filter)
@@ -162,12 +137,7 @@ impl Log {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()?;
-        for line in reader
-            .stdout
-            .take()
-            .into_iter()
-            .flat_map(|output| BufReader::new(output).split(b'\n'))
-        {
+        for line in reader.stdout.take().into_iter().flat_map(|output| BufReader::new(output).split(b'\n')) {
             if let Some(record) = record(&String::from_utf8_lossy(&line?))
                 && is_wanted(&record)
             {
@@ -202,18 +172,8 @@ mod tests {
 
     #[test]
     fn only_the_drop_of_the_live_database_counts_until_it_is_replaced() {
-        let dropped = |oid| Event::Dropped {
-            oid,
-            transaction: oid,
-        };
-        let events = [
-            Event::Live(1),
-            dropped(7),
-            dropped(1),
-            Event::Live(1),
-            dropped(8),
-            Event::Live(2),
-        ];
+        let dropped = |oid| Event::Dropped { oid, transaction: oid };
+        let events = [Event::Live(1), dropped(7), dropped(1), Event::Live(1), dropped(8), Event::Live(2)];
 
         let drops = [2, 3, 5, 6].map(|count| drop_of_live(events.into_iter().take(count)));
 

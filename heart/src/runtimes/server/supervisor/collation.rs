@@ -24,43 +24,26 @@ pub(super) async fn rebuild_outdated_indexes(member: &Member, client: &Client) {
         return;
     }
     let rows = client.query(OUTDATED, &[]).await.unwrap_or_else(|error| {
-        log(&format!(
-            "could not check the collations: {}",
-            host::error_chain(&error)
-        ));
+        log(&format!("could not check the collations: {}", host::error_chain(&error)));
         Vec::new()
     });
     for database in rows.iter().map(|row| row.get::<_, &str>(0)) {
-        log(&format!(
-            "rebuilding the text indexes of `{database}`, because this machine sorts text differently"
-        ));
+        log(&format!("rebuilding the text indexes of `{database}`, because this machine sorts text differently"));
         if let Err(error) = rebuild(member, database).await {
-            log(&format!(
-                "could not rebuild the text indexes of `{database}`, so queries may miss rows: {error}"
-            ));
+            log(&format!("could not rebuild the text indexes of `{database}`, so queries may miss rows: {error}"));
         }
     }
 }
 
 async fn rebuild(member: &Member, database: &str) -> io::Result<()> {
-    let mut psql =
-        Command::new(program_for(major_of_data(&member.live_dir())?)?.with_file_name("psql"));
-    psql.args([
-        "--no-psqlrc",
-        "--quiet",
-        "--set=ON_ERROR_STOP=1",
-        "--username",
-        ADMINISTRATOR,
-    ])
-    .env("PGHOST", member.local.ip().to_string())
-    .env("PGPORT", member.local.port().to_string())
-    .env("PGPASSWORD", member.settings.password.reveal())
-    .env("PGDATABASE", database)
-    // The standby may be gone. Clients are not let in before it has this work.
-    .env(
-        "PGOPTIONS",
-        format!("{SESSION} -c synchronous_commit=local"),
-    )
-    .stdin(input(REINDEX)?);
+    let mut psql = Command::new(program_for(major_of_data(&member.live_dir())?)?.with_file_name("psql"));
+    psql.args(["--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--username", ADMINISTRATOR])
+        .env("PGHOST", member.local.ip().to_string())
+        .env("PGPORT", member.local.port().to_string())
+        .env("PGPASSWORD", member.settings.password.reveal())
+        .env("PGDATABASE", database)
+        // The standby may be gone. Clients are not let in before it has this work.
+        .env("PGOPTIONS", format!("{SESSION} -c synchronous_commit=local"))
+        .stdin(input(REINDEX)?);
     blocking(move || run(&mut psql)).await
 }

@@ -20,19 +20,12 @@ const LINEAGE: &str = "SELECT system_identifier::text, \
 pub(super) async fn handle(stream: TcpStream, member: &Member) -> io::Result<()> {
     let mut connection = SignedConnection::accept(stream, &member.settings.password).await?;
     match connection.receive().await? {
-        SupervisorRequest::Instruct {
-            role,
-            predecessor_has_stopped,
-        } => {
-            let status = role.map_or_else(
-                || member.status(),
-                |role| assign_role(member, &role, predecessor_has_stopped),
-            );
+        SupervisorRequest::Instruct { role, predecessor_has_stopped } => {
+            let status =
+                role.map_or_else(|| member.status(), |role| assign_role(member, &role, predecessor_has_stopped));
             connection.send(&status).await
         }
-        SupervisorRequest::Renew { primary, lease } => {
-            connection.send(&grant_lease(member, primary, lease)).await
-        }
+        SupervisorRequest::Renew { primary, lease } => connection.send(&grant_lease(member, primary, lease)).await,
         SupervisorRequest::Describe => connection.send(&describe(member).await?).await,
     }
 }
@@ -47,34 +40,24 @@ fn assign_role(member: &Member, role: &ServerRole, predecessor_has_stopped: bool
         && let Err(error) = member.take_role(role.clone())
     {
         let status = member.status();
-        let problem = status
-            .trouble
-            .or_else(|| Some(format!("could not store its role: {error}")));
-        return ServerStatus {
-            trouble: problem,
-            ..status
-        };
+        let problem = status.trouble.or_else(|| Some(format!("could not store its role: {error}")));
+        return ServerStatus { trouble: problem, ..status };
     }
     if matches!(role.duty, ServerDuty::Alone(_)) && !member.is_forced() {
         member.set_lease(BootTime::now().after(role.lease));
     }
     if predecessor_has_stopped && role.duty.is_primary() {
-        member
-            .condition
-            .send_modify(|condition| condition.granted_until = BootTime(0));
+        member.condition.send_modify(|condition| condition.granted_until = BootTime(0));
     }
     member.status()
 }
 
 /// Promises not to take over during a lease, if this is the standby of that primary.
 fn grant_lease(member: &Member, primary: NodeId, lease: Span) -> bool {
-    let is_its_standby =
-        matches!(member.duty(), Some(ServerDuty::Standby(partner)) if partner.node == primary);
+    let is_its_standby = matches!(member.duty(), Some(ServerDuty::Standby(partner)) if partner.node == primary);
     if is_its_standby {
         let until = grant_expiry(lease);
-        member
-            .condition
-            .send_modify(|condition| condition.granted_until = condition.granted_until.max(until));
+        member.condition.send_modify(|condition| condition.granted_until = condition.granted_until.max(until));
     }
     is_its_standby
 }
@@ -86,9 +69,5 @@ async fn describe(member: &Member) -> io::Result<Option<Lineage>> {
     }
     let client = member.connect().await.map_err(query_failed)?;
     let row = client.query_one(LINEAGE, &[]).await.map_err(query_failed)?;
-    Ok(Some(Lineage {
-        system: row.get(0),
-        history: row.get(1),
-        bytes: row.get::<_, i64>(2).unsigned_abs(),
-    }))
+    Ok(Some(Lineage { system: row.get(0), history: row.get(1), bytes: row.get::<_, i64>(2).unsigned_abs() }))
 }

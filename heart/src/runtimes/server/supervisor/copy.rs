@@ -32,35 +32,18 @@ impl Drop for ProcessGroup {
 }
 
 /// Copies the primary's data, and makes it the data of this standby. PostgreSQL must not be running.
-pub(super) async fn replace_data(
-    member: &Member,
-    primary: Partner,
-    lineage: &Lineage,
-) -> io::Result<()> {
+pub(super) async fn replace_data(member: &Member, primary: Partner, lineage: &Lineage) -> io::Result<()> {
     let (data, live) = (&member.settings.data, member.live_dir());
     remove_partial(member).await?;
     let needed = lineage.bytes.saturating_add(2 * FREE_MIN_BYTES);
     if free_bytes(data).is_some_and(|free| free < needed) {
-        return Err(io::Error::other(
-            "its machine does not have enough free disk space for a copy",
-        ));
+        return Err(io::Error::other("its machine does not have enough free disk space for a copy"));
     }
     member.set_stage(ServerStage::Copying);
-    log(&format!(
-        "copying {} from the primary on node {}",
-        ByteSize(lineage.bytes),
-        primary.node
-    ));
+    log(&format!("copying {} from the primary on node {}", ByteSize(lineage.bytes), primary.node));
     let copy = partial_name(member);
     let child = Command::new(base_backup_program()?)
-        .args([
-            "--checkpoint=fast",
-            "--no-manifest",
-            "--no-password",
-            "--dbname",
-            &connection_to(primary),
-            "--pgdata",
-        ])
+        .args(["--checkpoint=fast", "--no-manifest", "--no-password", "--dbname", &connection_to(primary), "--pgdata"])
         .arg(&copy)
         .env_remove(PASSWORD)
         .env("PGPASSWORD", member.settings.password.reveal())
@@ -71,22 +54,12 @@ pub(super) async fn replace_data(
     let ended = child.wait_with_output().await?;
     if !ended.status.success() {
         let output = String::from_utf8_lossy(&ended.stderr);
-        return Err(io::Error::other(
-            output
-                .lines()
-                .next()
-                .unwrap_or("pg_basebackup was killed")
-                .to_owned(),
-        ));
+        return Err(io::Error::other(output.lines().next().unwrap_or("pg_basebackup was killed").to_owned()));
     }
     group.0 = None;
     File::create(standby_signal(&copy))?;
     sync_directory(&copy)?;
-    let flags = if live.exists() {
-        RenameFlags::EXCHANGE
-    } else {
-        RenameFlags::empty()
-    };
+    let flags = if live.exists() { RenameFlags::EXCHANGE } else { RenameFlags::empty() };
     renameat_with(CWD, &copy, CWD, &live, flags)?;
     sync_directory(data)?;
     member.set_stage(ServerStage::Waiting);
@@ -104,10 +77,7 @@ pub(super) async fn delete_data(member: &Member) -> io::Result<()> {
 
 /// A name that no earlier attempt has used, because its removal may still be in progress.
 fn partial_name(member: &Member) -> PathBuf {
-    member
-        .settings
-        .data
-        .join(format!("{LIVE}.copy-{}.partial", BootTime::now().0))
+    member.settings.data.join(format!("{LIVE}.copy-{}.partial", BootTime::now().0))
 }
 
 async fn remove_partial(member: &Member) -> io::Result<()> {

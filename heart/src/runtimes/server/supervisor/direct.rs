@@ -29,27 +29,17 @@ const START_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The time between two looks for the heart's file.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-fn signal_file(
-    assigned: &AssignedInstance,
-    directory: &WorkDirectory,
-    name: &str,
-) -> Option<PathBuf> {
+fn signal_file(assigned: &AssignedInstance, directory: &WorkDirectory, name: &str) -> Option<PathBuf> {
     (assigned.runtime.plugin.as_str() == POSTGRES.runtime).then(|| directory.temporary().join(name))
 }
 
 /// The file that must be gone before an instance counts as started, if it is a PostgreSQL.
-pub(crate) fn starting_file(
-    assigned: &AssignedInstance,
-    directory: &WorkDirectory,
-) -> Option<PathBuf> {
+pub(crate) fn starting_file(assigned: &AssignedInstance, directory: &WorkDirectory) -> Option<PathBuf> {
     signal_file(assigned, directory, STARTING)
 }
 
 /// Tells the supervisor of an instance whether a standby is wanted, if it is a PostgreSQL.
-pub(crate) fn follow_assignment(
-    assigned: &AssignedInstance,
-    directory: &WorkDirectory,
-) -> io::Result<()> {
+pub(crate) fn follow_assignment(assigned: &AssignedInstance, directory: &WorkDirectory) -> io::Result<()> {
     let Some(file) = signal_file(assigned, directory, NEEDS_GATE) else {
         return Ok(());
     };
@@ -59,14 +49,7 @@ pub(crate) fn follow_assignment(
         File::create_new(file).map(drop)
     };
     match changed {
-        Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::AlreadyExists | io::ErrorKind::NotFound
-            ) =>
-        {
-            Ok(())
-        }
+        Err(error) if matches!(error.kind(), io::ErrorKind::AlreadyExists | io::ErrorKind::NotFound) => Ok(()),
         changed => changed,
     }
 }
@@ -87,27 +70,16 @@ pub(super) async fn serve(member: &Member, postgres: &mut Postgres) -> io::Resul
     }
     postgres.stop(None).await;
     postgres.start(member, Mode::Direct).await?;
-    while_running(
-        postgres,
-        until(|| member.accepts_connections(), START_POLL_INTERVAL),
-    )
-    .await?;
+    while_running(postgres, until(|| member.accepts_connections(), START_POLL_INTERVAL)).await?;
     remove_if_present(&starting)?;
 
     while_running(postgres, until(|| needs_gate.exists(), POLL_INTERVAL)).await?;
     log("restarting once, because a standby is wanted");
     let checkpoint = async {
-        member
-            .connect_at((Ipv4Addr::LOCALHOST, member.settings.port).into())
-            .await?
-            .batch_execute("CHECKPOINT")
-            .await
+        member.connect_at((Ipv4Addr::LOCALHOST, member.settings.port).into()).await?.batch_execute("CHECKPOINT").await
     };
     if let Err(error) = checkpoint.await {
-        log(&format!(
-            "could not shorten the restart with a checkpoint: {}",
-            query_failed(error)
-        ));
+        log(&format!("could not shorten the restart with a checkpoint: {}", query_failed(error)));
     }
     postgres.stop(None).await;
     Ok(true)

@@ -20,19 +20,10 @@ const WRITE_LIMIT: Duration = Duration::from_secs(5);
 /// Keeps the disk's trouble in the server's status up to date.
 pub(super) async fn watch(member: Arc<Member>) {
     let report = |trouble| {
-        member
-            .condition
-            .send_modify(|condition| condition.disk_error = trouble);
+        member.condition.send_modify(|condition| condition.disk_error = trouble);
     };
     let mut roles = member.role.subscribe();
-    while roles
-        .wait_for(|role| {
-            role.as_ref()
-                .is_none_or(|role| role.duty != ServerDuty::Single)
-        })
-        .await
-        .is_ok()
-    {
+    while roles.wait_for(|role| role.as_ref().is_none_or(|role| role.duty != ServerDuty::Single)).await.is_ok() {
         let data = member.settings.data.clone();
         let mut checked = std::pin::pin!(blocking(move || check(&data)));
         let outcome = match timeout(WRITE_LIMIT, &mut checked).await {

@@ -35,28 +35,18 @@ impl LeasedPrimary {
     /// If the directory cannot be read.
     pub fn all(heart: &Path) -> io::Result<Vec<Self>> {
         fs::read_dir(heart)?;
-        let servers = run_directories(heart)
-            .into_iter()
-            .filter(|run| is_managed_server(run));
-        Ok(servers
-            .filter_map(|run| Self::from_run(heart, &run))
-            .collect())
+        let servers = run_directories(heart).into_iter().filter(|run| is_managed_server(run));
+        Ok(servers.filter_map(|run| Self::from_run(heart, &run)).collect())
     }
 
     fn from_run(heart: &Path, run: &Path) -> Option<Self> {
-        let environment = StoredSpecification::read(run)
-            .ok()?
-            .specification
-            .environment;
+        let environment = StoredSpecification::read(run).ok()?.specification.environment;
         let metadata: Value = serde_json::from_str(environment.get("PM_METADATA")?).ok()?;
         let application = &metadata["application"];
-        let all = Directories::new(heart.to_owned())
-            .data(ApplicationId(application["application_id"].as_u64()?));
+        let all = Directories::new(heart.to_owned()).data(ApplicationId(application["application_id"].as_u64()?));
         // Directories from before a loss of the data may be there too.
-        let roles = fs::read_dir(all)
-            .ok()?
-            .flatten()
-            .filter_map(|entry| Some((read_role(&entry.path())?, entry.path())));
+        let roles =
+            fs::read_dir(all).ok()?.flatten().filter_map(|entry| Some((read_role(&entry.path())?, entry.path())));
         let (role, directory) = roles.max_by_key(|(role, _)| role.epoch)?;
         matches!(role.duty, ServerDuty::Alone(_) | ServerDuty::Paired(_)).then_some(Self {
             name: application["name"].as_str()?.to_owned(),

@@ -39,9 +39,7 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
     if live.exists() && (is_foreign || member.is_forced()) {
         let name = format!("{LIVE}.kept-{}", member.role().epoch);
         fs::rename(&live, data.join(&name))?;
-        log(&format!(
-            "this server has data that the primary may lack: keeping it in `{name}`"
-        ));
+        log(&format!("this server has data that the primary may lack: keeping it in `{name}`"));
     }
     remove_if_present(&data.join(FORCED))?;
     sync_directory(data)?;
@@ -57,22 +55,16 @@ pub(super) async fn rejoin(member: &Member, successor: &Lineage) -> io::Result<b
             }
             File::create(standby_signal(&live))?;
             sync_directory(&live)?;
-            log(
-                "the new primary has all commits of this server: dropping 0 unacknowledged commits",
-            );
+            log("the new primary has all commits of this server: dropping 0 unacknowledged commits");
             return Ok(true);
         }
         Ok(Divergence::Commits(count)) => {
-            log(&format!(
-                "this server was replaced as the primary: dropping {count} unacknowledged commits"
-            ));
+            log(&format!("this server was replaced as the primary: dropping {count} unacknowledged commits"));
         }
         Ok(Divergence::Unrelated) => {
             log("this machine has an outdated copy of the data, which will be replaced");
         }
-        Err(error) => log(&format!(
-            "could not count the unacknowledged commits that will be dropped: {error}"
-        )),
+        Err(error) => log(&format!("could not count the unacknowledged commits that will be dropped: {error}")),
     }
     Ok(false)
 }
@@ -86,15 +78,8 @@ fn tool(data: &Path, name: &str) -> io::Result<Command> {
 
 /// A value from the data's control file; none if that is missing or damaged.
 fn control_field(data: &Path, name: &str) -> Option<String> {
-    let output = tool(data, "pg_controldata")
-        .ok()?
-        .arg(data)
-        .output()
-        .ok()?
-        .stdout;
-    String::from_utf8_lossy(&output)
-        .lines()
-        .find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
+    let output = tool(data, "pg_controldata").ok()?.arg(data).output().ok()?.stdout;
+    String::from_utf8_lossy(&output).lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
 }
 
 fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
@@ -102,38 +87,20 @@ fn compare(data: &Path, successor: &Lineage) -> io::Result<Divergence> {
     let Some(fork) = end_of_timeline(&successor.history, timeline) else {
         return Ok(Divergence::Unrelated);
     };
-    let checkpoint = control_field(data, "Latest checkpoint location:")
-        .as_deref()
-        .and_then(position);
-    let distance = position(fork)
-        .zip(checkpoint)
-        .and_then(|(fork, checkpoint)| fork.checked_sub(checkpoint));
+    let checkpoint = control_field(data, "Latest checkpoint location:").as_deref().and_then(position);
+    let distance = position(fork).zip(checkpoint).and_then(|(fork, checkpoint)| fork.checked_sub(checkpoint));
     let has_handed_over = distance.is_some_and(|bytes| (1..=CHECKPOINT_MAX_BYTES).contains(&bytes));
-    if has_handed_over
-        && control_field(data, "Database cluster state:").as_deref() == Some("shut down")
-    {
+    if has_handed_over && control_field(data, "Database cluster state:").as_deref() == Some("shut down") {
         return Ok(Divergence::None);
     }
     let mut dump = tool(data, "pg_waldump")?
-        .args([
-            "--rmgr=Transaction",
-            "--start",
-            fork,
-            "--timeline",
-            &timeline.to_string(),
-            "--path",
-        ])
+        .args(["--rmgr=Transaction", "--start", fork, "--timeline", &timeline.to_string(), "--path"])
         .arg(data.join("pg_wal"))
         .stdout(Stdio::piped())
         .spawn()?;
-    let records = dump
-        .stdout
-        .take()
-        .into_iter()
-        .flat_map(|output| BufReader::new(output).lines().map_while(Result::ok));
-    let count = records
-        .filter(|record| record.contains("desc: COMMIT"))
-        .count();
+    let records =
+        dump.stdout.take().into_iter().flat_map(|output| BufReader::new(output).lines().map_while(Result::ok));
+    let count = records.filter(|record| record.contains("desc: COMMIT")).count();
     // It reports the end of the log as an error.
     dump.wait()?;
     Ok(Divergence::Commits(count))
@@ -144,14 +111,8 @@ fn newest_timeline(data: &Path) -> io::Result<u32> {
     let mut newest = 0;
     for entry in fs::read_dir(data.join("pg_wal"))? {
         let name = entry?.file_name().display().to_string();
-        let digits = name
-            .get(..TIMELINE_DIGITS)
-            .filter(|_| name.len() == SEGMENT_DIGITS);
-        newest = newest.max(
-            digits
-                .and_then(|digits| u32::from_str_radix(digits, 16).ok())
-                .unwrap_or(0),
-        );
+        let digits = name.get(..TIMELINE_DIGITS).filter(|_| name.len() == SEGMENT_DIGITS);
+        newest = newest.max(digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()).unwrap_or(0));
     }
     Ok(newest)
 }
@@ -172,14 +133,8 @@ mod tests {
     fn history_records_where_each_earlier_timeline_ended() {
         let history = "1\t0/3000148\tno recovery target specified\n\n10\tA/50\tno recovery target specified\n";
 
-        assert_eq!(
-            end_of_timeline(history, 1).and_then(position),
-            Some(0x300_0148)
-        );
-        assert_eq!(
-            end_of_timeline(history, 10).and_then(position),
-            Some(0xA_0000_0050)
-        );
+        assert_eq!(end_of_timeline(history, 1).and_then(position), Some(0x300_0148));
+        assert_eq!(end_of_timeline(history, 10).and_then(position), Some(0xA_0000_0050));
         assert_eq!(end_of_timeline(history, 11), None);
     }
 }

@@ -42,15 +42,8 @@ pub(super) const NO_LEASE: &str = "this server has stopped serving, because neit
 /// Listens on the allocated port. Returns only if that is impossible.
 pub(super) async fn serve_when_ready(member: &Arc<Member>) -> io::Result<Infallible> {
     // The heart takes an open port as a successful start. Servers with a partner must be reachable earlier.
-    let is_due = |access: &super::member::Access| {
-        access.is_ready || member.duty() != Some(ServerDuty::Single)
-    };
-    member
-        .access
-        .subscribe()
-        .wait_for(is_due)
-        .await
-        .map_err(io::Error::other)?;
+    let is_due = |access: &super::member::Access| access.is_ready || member.duty() != Some(ServerDuty::Single);
+    member.access.subscribe().wait_for(is_due).await.map_err(io::Error::other)?;
     serve(member).await
 }
 
@@ -60,10 +53,7 @@ pub(super) async fn serve(member: &Arc<Member>) -> io::Result<Infallible> {
     let listeners = if member.settings.is_local {
         let first = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
         // Not every machine has IPv6.
-        [first]
-            .into_iter()
-            .chain(std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)).ok())
-            .collect()
+        [first].into_iter().chain(std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, port)).ok()).collect()
     } else {
         vec![host::port::listen(port)?]
     };
@@ -95,9 +85,7 @@ async fn handle(mut client: TcpStream, member: &Member) -> io::Result<()> {
     if first == MAGIC {
         return timeout(GREETING_TIMEOUT, control::handle(client, member)).await?;
     }
-    let is_standby = first
-        .windows(REPLICATION.len())
-        .any(|part| part == REPLICATION);
+    let is_standby = first.windows(REPLICATION.len()).any(|part| part == REPLICATION);
     let needs_lease = (!is_standby || !member.access.borrow().is_primary).then_some(member);
     if let Err(refusal) = admit(needs_lease).await {
         return timeout(GREETING_TIMEOUT, refuse(client, first, &refusal)).await?;
@@ -110,9 +98,7 @@ async fn handle(mut client: TcpStream, member: &Member) -> io::Result<()> {
     let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
     let requests = async {
         // PostgreSQL ends the session when its input ends. Its last message must still arrive.
-        copy(from_client, to_server, needs_lease)
-            .await
-            .unwrap_or_default();
+        copy(from_client, to_server, needs_lease).await.unwrap_or_default();
         std::future::pending().await
     };
     tokio::select! {
@@ -153,11 +139,7 @@ async fn admit(needs_lease: Option<&Member>) -> io::Result<()> {
 }
 
 /// Copies one direction until it ends or fails, and then closes it.
-async fn copy(
-    mut from: ReadHalf<'_>,
-    mut to: WriteHalf<'_>,
-    needs_lease: Option<&Member>,
-) -> io::Result<()> {
+async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, needs_lease: Option<&Member>) -> io::Result<()> {
     let mut buffer = Vec::with_capacity(BUFFER_BYTES);
     let copied = async {
         while from.read_buf(&mut buffer).await? > 0 {
@@ -180,7 +162,5 @@ async fn refuse(mut client: TcpStream, mut message: Vec<u8>, reason: &io::Error)
     }
     let fields = format!("SFATAL\0VFATAL\0C57P03\0M{reason}\0\0");
     let length = u32::try_from(fields.len() + size_of::<u32>()).map_err(io::Error::other)?;
-    client
-        .write_all(&[b"E", &length.to_be_bytes()[..], fields.as_bytes()].concat())
-        .await
+    client.write_all(&[b"E", &length.to_be_bytes()[..], fields.as_bytes()].concat()).await
 }

@@ -8,13 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 /// The text of a statement, or a row that is being loaded, follows each of these.
-const LABELS: [&str; 5] = [
-    " ms  ",
-    "STATEMENT:  ",
-    "SQL statement ",
-    " prepare: ",
-    ":  COPY ",
-];
+const LABELS: [&str; 5] = [" ms  ", "STATEMENT:  ", "SQL statement ", " prepare: ", ":  COPY "];
 /// The rest of a line is dropped, because a statement can have a gigabyte.
 const LINE_MAX_BYTES: u64 = 16 << 10;
 /// The wait for the last lines of a server, which say why it has ended.
@@ -28,8 +22,7 @@ impl LogFilter {
     /// Returns the filter, and the server's standard error.
     pub(super) fn start() -> io::Result<(Self, PipeWriter)> {
         let ((log, writer), (sender, ended)) = (io::pipe()?, channel());
-        thread::Builder::new()
-            .spawn(move || sender.send(copy(BufReader::new(log), io::stderr())))?;
+        thread::Builder::new().spawn(move || sender.send(copy(BufReader::new(log), io::stderr())))?;
         Ok((Self(ended), writer))
     }
 }
@@ -92,19 +85,12 @@ mod tests {
     #[test]
     fn statements_end_at_their_first_value() {
         for (statement, expected) in [
-            (
-                "SELECT a_1 FROM t2 WHERE b = $12",
-                "SELECT a_1 FROM t2 WHERE b = $12",
-            ),
+            ("SELECT a_1 FROM t2 WHERE b = $12", "SELECT a_1 FROM t2 WHERE b = $12"),
             ("ALTER ROLE é PASSWORD 'secret'", "ALTER ROLE é PASSWORD …"),
             ("SELECT\n\t4111,\n\tmore", "SELECT\n\t…"),
             ("SELECT $é$first\n\tsecond$é$", "SELECT $…"),
         ] {
-            for label in [
-                "[7] LOG:  duration: 1001.5 ms  statement: ",
-                "[7] STATEMENT:  ",
-                "[7] DETAIL:  prepare: ",
-            ] {
+            for label in ["[7] LOG:  duration: 1001.5 ms  statement: ", "[7] STATEMENT:  ", "[7] DETAIL:  prepare: "] {
                 let log = |text: &str| format!("{label}{text}\n[7] FATAL:  'a'\n\t12\n");
 
                 assert_eq!(filtered(&log(statement)), log(expected));
@@ -128,10 +114,7 @@ mod tests {
 
     #[test]
     fn value_that_begins_beyond_the_limit_of_a_line_is_dropped() {
-        let log = format!(
-            "STATEMENT:  {}'a\n\tsecret'\nLOG:  next\n",
-            "x".repeat(20_000)
-        );
+        let log = format!("STATEMENT:  {}'a\n\tsecret'\nLOG:  next\n", "x".repeat(20_000));
 
         assert!(filtered(&log).ends_with("x…\nLOG:  next\n"));
     }

@@ -68,11 +68,7 @@ impl Access {
     fn in_role(self, role: Option<&ServerRole>) -> Self {
         let is_primary = role.is_some_and(|role| role.duty.is_primary());
         let is_single = role.is_some_and(|role| role.duty == ServerDuty::Single);
-        Self {
-            is_primary,
-            is_ready: self.is_ready && is_primary,
-            until: if is_single { FOREVER } else { BootTime(0) },
-        }
+        Self { is_primary, is_ready: self.is_ready && is_primary, until: if is_single { FOREVER } else { BootTime(0) } }
     }
 }
 
@@ -91,10 +87,7 @@ impl Member {
             settings,
             access: watch::Sender::new(Access::default().in_role(role.as_ref())),
             role: watch::Sender::new(role),
-            condition: watch::Sender::new(Condition {
-                granted_until,
-                ..Condition::default()
-            }),
+            condition: watch::Sender::new(Condition { granted_until, ..Condition::default() }),
         })
     }
 
@@ -111,16 +104,14 @@ impl Member {
     pub(super) fn take_role(&self, role: ServerRole) -> io::Result<()> {
         let data = &self.settings.data;
         write_private(&data.join(ROLE), &serde_json::to_vec(&role)?)?;
-        let ends_force =
-            matches!(role.duty, ServerDuty::Single | ServerDuty::Alone(_)) && self.is_forced();
+        let ends_force = matches!(role.duty, ServerDuty::Single | ServerDuty::Alone(_)) && self.is_forced();
         if ends_force {
             remove_if_present(&data.join(FORCED))?;
         }
         sync_directory(data)?;
         let is_new = ends_force || self.duty() != Some(role.duty);
         if is_new {
-            self.access
-                .send_modify(|access| *access = access.in_role(Some(&role)));
+            self.access.send_modify(|access| *access = access.in_role(Some(&role)));
             self.set_stage(ServerStage::Starting);
         }
         self.role.send_if_modified(|current| {
@@ -150,8 +141,7 @@ impl Member {
     pub(super) fn fail(&self, reason: String) {
         if self.condition.borrow().failure.as_ref() != Some(&reason) {
             log(&reason);
-            self.condition
-                .send_modify(|condition| condition.failure = Some(reason));
+            self.condition.send_modify(|condition| condition.failure = Some(reason));
         }
     }
 
@@ -175,9 +165,7 @@ impl Member {
     /// True once PostgreSQL has finished its start.
     pub(super) fn accepts_connections(&self) -> bool {
         let lines = fs::read_to_string(self.live_dir().join("postmaster.pid")).unwrap_or_default();
-        lines
-            .lines()
-            .any(|line| matches!(line.trim(), "ready" | "standby"))
+        lines.lines().any(|line| matches!(line.trim(), "ready" | "standby"))
     }
 
     /// Opens a session of the administrator.
@@ -185,10 +173,7 @@ impl Member {
         self.connect_at(self.local).await
     }
 
-    pub(super) async fn connect_at(
-        &self,
-        address: SocketAddr,
-    ) -> Result<Client, tokio_postgres::Error> {
+    pub(super) async fn connect_at(&self, address: SocketAddr) -> Result<Client, tokio_postgres::Error> {
         let (client, connection) = tokio_postgres::Config::new()
             .hostaddr(address.ip())
             .port(address.port())
@@ -218,9 +203,7 @@ pub(super) fn standby_signal(data: &Path) -> PathBuf {
 /// A free address for PostgreSQL. It is derived from the allocated port, so no other managed server has it.
 fn local_address(port: u16) -> io::Result<SocketAddr> {
     let [high, low] = port.to_be_bytes();
-    let all: Vec<SocketAddr> = LOCAL_PORTS
-        .map(|port| (Ipv4Addr::new(127, 3, high, low), port).into())
-        .collect();
+    let all: Vec<SocketAddr> = LOCAL_PORTS.map(|port| (Ipv4Addr::new(127, 3, high, low), port).into()).collect();
     TcpListener::bind(&all[..])?.local_addr()
 }
 
@@ -230,10 +213,7 @@ pub(super) fn log(line: &str) {
     writeln!(io::stderr(), "paasmaker: {line}").unwrap_or_default();
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "it is the argument of `map_err`"
-)]
+#[expect(clippy::needless_pass_by_value, reason = "it is the argument of `map_err`")]
 pub(super) fn query_failed(error: tokio_postgres::Error) -> io::Error {
     io::Error::other(error_chain(&error))
 }

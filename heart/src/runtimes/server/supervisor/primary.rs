@@ -34,14 +34,8 @@ const PROBE: &str = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint, (max(f
     FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming'";
 
 /// Serves as the primary. Returns if PostgreSQL ends or cannot start.
-pub(super) async fn serve(
-    member: &Arc<Member>,
-    postgres: &mut Postgres,
-    duty: ServerDuty,
-) -> io::Result<Infallible> {
-    let process = postgres
-        .start(member, mode(duty, member.is_forced()))
-        .await?;
+pub(super) async fn serve(member: &Arc<Member>, postgres: &mut Postgres, duty: ServerDuty) -> io::Result<Infallible> {
+    let process = postgres.start(member, mode(duty, member.is_forced())).await?;
     let work = async {
         if !member.access.borrow().is_ready {
             take_over(member).await;
@@ -83,9 +77,7 @@ pub(super) async fn take_over(member: &Member) {
             match promote(member).await {
                 Ok(client) => return rebuild_outdated_indexes(member, &client).await,
                 // The application's own account may still work.
-                Err(error)
-                    if error.code() == Some(&SqlState::INVALID_PASSWORD) && !is_standby() =>
-                {
+                Err(error) if error.code() == Some(&SqlState::INVALID_PASSWORD) && !is_standby() => {
                     return;
                 }
                 Err(error) => member.fail(format!("could not take over: {}", query_failed(error))),
@@ -98,14 +90,8 @@ pub(super) async fn take_over(member: &Member) {
 /// Returns a session once PostgreSQL has left recovery.
 async fn promote(member: &Member) -> Result<Client, tokio_postgres::Error> {
     let client = member.connect().await?;
-    client
-        .batch_execute("SELECT pg_promote(false) WHERE pg_is_in_recovery()")
-        .await?;
-    while client
-        .query_one("SELECT pg_is_in_recovery()", &[])
-        .await?
-        .get(0)
-    {
+    client.batch_execute("SELECT pg_promote(false) WHERE pg_is_in_recovery()").await?;
+    while client.query_one("SELECT pg_is_in_recovery()", &[]).await?.get(0) {
         host::delay(SHORT_DELAY).await;
     }
     Ok(client)
@@ -125,11 +111,7 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
             if is_forced {
                 log("serving without a lease, because an administrator has forced it");
             }
-            member.set_stage(if is_forced {
-                ServerStage::Forced
-            } else {
-                ServerStage::Serving
-            });
+            member.set_stage(if is_forced { ServerStage::Forced } else { ServerStage::Serving });
             return std::future::pending().await;
         }
     };
@@ -146,33 +128,21 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
             member.set_lease(probed_at.after(lease));
         }
         if is_paired && observed.is_synchronous && settled_at.is_none() {
-            let task =
-                settling.get_or_insert_with(|| host::spawn(sync_barrier(Arc::clone(member))));
+            let task = settling.get_or_insert_with(|| host::spawn(sync_barrier(Arc::clone(member))));
             settled_at = task.now_or_never().transpose()?.transpose()?;
         }
         let is_open = member.access.borrow().is_open();
         let is_stopped = !is_open && BootTime::now() > started.after(lease);
         if std::mem::replace(&mut was_stopped, is_stopped) != is_stopped {
-            log(if is_stopped {
-                NO_LEASE
-            } else {
-                "serving again"
-            });
+            log(if is_stopped { NO_LEASE } else { "serving again" });
         }
         member.set_stage(match settled_at {
             _ if is_paired && is_stopped => ServerStage::Fenced,
-            Some(position) if is_granted && observed.standby >= Some(position) => {
-                ServerStage::InSync
-            }
+            Some(position) if is_granted && observed.standby >= Some(position) => ServerStage::InSync,
             _ if !is_paired && is_granted && has_caught_up => ServerStage::Joinable,
             _ => ServerStage::Serving,
         });
-        host::delay(if is_open || is_stopped {
-            PROBE_DELAY
-        } else {
-            SHORT_DELAY
-        })
-        .await;
+        host::delay(if is_open || is_stopped { PROBE_DELAY } else { SHORT_DELAY }).await;
     }
     Ok(())
 }
@@ -181,10 +151,7 @@ async fn watch(member: &Arc<Member>, process: Pid, duty: ServerDuty) -> io::Resu
 /// from the checkpointer, which may be busy: the end of a new checkpoint proves that it has read the setting.
 async fn sync_barrier(member: Arc<Member>) -> io::Result<i64> {
     let client = member.connect().await.map_err(query_failed)?;
-    client
-        .batch_execute("CHECKPOINT")
-        .await
-        .map_err(query_failed)?;
+    client.batch_execute("CHECKPOINT").await.map_err(query_failed)?;
     Ok(probe(&client, None).await?.primary)
 }
 
@@ -192,33 +159,17 @@ async fn renew(member: &Member, standby: Option<Partner>) -> bool {
     let (Some(standby), role) = (standby, member.role()) else {
         return false;
     };
-    let request = SupervisorRequest::Renew {
-        primary: role.node,
-        lease: role.lease,
-    };
-    call(
-        standby.address,
-        &member.settings.password,
-        &request,
-        RENEWAL_TIMEOUT,
-    )
-    .await
-    .unwrap_or(false)
+    let request = SupervisorRequest::Renew { primary: role.node, lease: role.lease };
+    call(standby.address, &member.settings.password, &request, RENEWAL_TIMEOUT).await.unwrap_or(false)
 }
 
 async fn probe(client: &Client, standby: Option<Partner>) -> io::Result<Probe> {
     let name = standby.map(|standby| standby_name(standby.node));
     let row = with_timeout(client.query_one(PROBE, &[&name])).await?;
-    Ok(Probe {
-        primary: row.get(0),
-        standby: row.get(1),
-        is_synchronous: row.get(2),
-    })
+    Ok(Probe { primary: row.get(0), standby: row.get(1), is_synchronous: row.get(2) })
 }
 
-pub(super) async fn with_timeout<T>(
-    query: impl Future<Output = Result<T, tokio_postgres::Error>>,
-) -> io::Result<T> {
+pub(super) async fn with_timeout<T>(query: impl Future<Output = Result<T, tokio_postgres::Error>>) -> io::Result<T> {
     timeout(QUERY_LIMIT, query).await?.map_err(query_failed)
 }
 
@@ -241,10 +192,7 @@ struct Progress {
 
 impl Progress {
     const fn new(first: Probe) -> Self {
-        Self {
-            start: first.primary,
-            last: first,
-        }
+        Self { start: first.primary, last: first }
     }
 
     /// Returns whether the standby is writing what it is sent, and whether it has everything up to the last probe.
@@ -262,30 +210,14 @@ mod tests {
 
     #[test]
     fn standby_earns_a_lease_only_while_it_writes_what_it_is_sent() {
-        let probe = |primary, standby| Probe {
-            primary,
-            standby,
-            is_synchronous: true,
-        };
+        let probe = |primary, standby| Probe { primary, standby, is_synchronous: true };
         let mut progress = Progress::new(probe(100, None));
         let mut record = |primary, standby| progress.record(probe(primary, standby));
 
-        assert_eq!(
-            record(100, Some(90)),
-            (false, false),
-            "it lacks commits from before the start"
-        );
+        assert_eq!(record(100, Some(90)), (false, false), "it lacks commits from before the start");
         assert_eq!(record(100, Some(100)), (true, true));
-        assert_eq!(
-            record(900, Some(100)),
-            (true, true),
-            "it has had no time yet"
-        );
-        assert_eq!(
-            record(999, Some(200)),
-            (true, false),
-            "it lags behind a bulk write"
-        );
+        assert_eq!(record(900, Some(100)), (true, true), "it has had no time yet");
+        assert_eq!(record(999, Some(200)), (true, false), "it lags behind a bulk write");
         assert_eq!(record(999, Some(200)), (false, false), "its disk hangs");
         assert_eq!(record(999, None), (false, false));
     }

@@ -55,20 +55,13 @@ impl Postgres {
         if self.child.is_none() {
             configure(member, mode)?;
             let (addresses, port) = match mode {
-                Mode::Direct if member.settings.is_local => {
-                    ("127.0.0.1,::1".to_owned(), member.settings.port)
-                }
+                Mode::Direct if member.settings.is_local => ("127.0.0.1,::1".to_owned(), member.settings.port),
                 Mode::Direct => ("*".to_owned(), member.settings.port),
                 Mode::Single | Mode::Primary(_) | Mode::Standby(_) => {
                     (member.local.ip().to_string(), member.local.port())
                 }
             };
-            let mut command = Command::from(command(
-                &member.settings,
-                &addresses,
-                port,
-                &settings_file(member),
-            )?);
+            let mut command = Command::from(command(&member.settings, &addresses, port, &settings_file(member))?);
             if standby_signal(&member.live_dir()).exists() {
                 command.env("PGPASSWORD", member.settings.password.reveal());
             }
@@ -76,8 +69,7 @@ impl Postgres {
             drop(self.log.replace(filter));
             self.child = Some(command.stderr(log).spawn()?);
         }
-        self.id()
-            .ok_or_else(|| io::Error::other("PostgreSQL has ended"))
+        self.id().ok_or_else(|| io::Error::other("PostgreSQL has ended"))
     }
 
     fn id(&self) -> Option<Pid> {
@@ -91,20 +83,14 @@ impl Postgres {
         };
         let ending = child.wait().await;
         self.child = None;
-        ending.map_or_else(
-            |error| error,
-            |status| io::Error::other(format!("PostgreSQL ended with {status}")),
-        )
+        ending.map_or_else(|error| error, |status| io::Error::other(format!("PostgreSQL ended with {status}")))
     }
 
     /// Shuts it down cleanly. After `limit`, it ends at once, as in a crash.
     pub(super) async fn stop(&mut self, limit: Option<Duration>) {
         self.is_stopping = true;
         self.signal(Signal::INT);
-        if tokio::time::timeout(limit.unwrap_or(Duration::MAX), self.ended())
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(limit.unwrap_or(Duration::MAX), self.ended()).await.is_err() {
             self.signal(Signal::QUIT);
             self.ended().await;
         }

@@ -30,14 +30,11 @@ const DESCRIPTION_LIMIT: Duration = Duration::from_secs(5);
 /// The shortest time for which a standby keeps log: two rounds of the archive.
 const WAL_RETENTION: Duration = Duration::from_secs(120);
 /// A query for the position up to which the log is applied, and whether more is arriving.
-const PROGRESS: &str = "SELECT pg_last_wal_replay_lsn()::text, EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
+const PROGRESS: &str =
+    "SELECT pg_last_wal_replay_lsn()::text, EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
 
 /// Streams from the primary, and first copies its data if necessary.
-pub(super) async fn follow(
-    member: &Member,
-    postgres: &mut Postgres,
-    primary: Partner,
-) -> Infallible {
+pub(super) async fn follow(member: &Member, postgres: &mut Postgres, primary: Partner) -> Infallible {
     step_down(member, postgres).await;
     let mut can_stream = true;
     loop {
@@ -72,11 +69,7 @@ pub(super) async fn follow(
 }
 
 /// Deletes the data, once the primary has responded.
-pub(super) async fn retire(
-    member: &Member,
-    postgres: &mut Postgres,
-    primary: Partner,
-) -> Infallible {
+pub(super) async fn retire(member: &Member, postgres: &mut Postgres, primary: Partner) -> Infallible {
     step_down(member, postgres).await;
     let lineage = wait_for_primary(member, primary).await;
     let delete = async || {
@@ -101,14 +94,7 @@ async fn step_down(member: &Member, postgres: &mut Postgres) {
 
 async fn describe(member: &Member, primary: Partner) -> Option<Lineage> {
     let request = &SupervisorRequest::Describe;
-    call(
-        primary.address,
-        &member.settings.password,
-        request,
-        DESCRIPTION_LIMIT,
-    )
-    .await
-    .ok()?
+    call(primary.address, &member.settings.password, request, DESCRIPTION_LIMIT).await.ok()?
 }
 
 async fn wait_for_primary(member: &Member, primary: Partner) -> Lineage {
@@ -128,14 +114,11 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
         // PostgreSQL refuses connections until it has applied its own log.
         let Ok(client) = with_timeout(member.connect()).await else {
             member.set_stage(ServerStage::Copying);
-            let control = fs::metadata(member.live_dir().join("global/pg_control"))
-                .and_then(|file| file.modified())
-                .ok();
+            let control =
+                fs::metadata(member.live_dir().join("global/pg_control")).and_then(|file| file.modified()).ok();
             if std::mem::replace(&mut written, control) != control {
                 since = Instant::now();
-            } else if since.elapsed() > START_STUCK_AFTER
-                && describe(member, primary).await.is_some()
-            {
+            } else if since.elapsed() > START_STUCK_AFTER && describe(member, primary).await.is_some() {
                 return;
             }
             continue;
@@ -145,16 +128,9 @@ async fn until_stuck(member: &Member, primary: Partner, has_streamed: &mut bool)
             let has_advanced = std::mem::replace(&mut position, applied) != position;
             // A request for deleted log also counts as streaming, for the moment until it is refused.
             let was_streaming = member.condition.borrow().stage == ServerStage::Streaming;
-            member.set_stage(if is_streaming {
-                ServerStage::Streaming
-            } else {
-                ServerStage::Waiting
-            });
+            member.set_stage(if is_streaming { ServerStage::Streaming } else { ServerStage::Waiting });
             *has_streamed |= is_streaming;
-            if has_advanced
-                || (is_streaming && was_streaming)
-                || describe(member, primary).await.is_none()
-            {
+            if has_advanced || (is_streaming && was_streaming) || describe(member, primary).await.is_none() {
                 since = Instant::now();
             } else if since.elapsed() > STUCK_AFTER {
                 return;

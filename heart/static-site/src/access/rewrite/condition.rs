@@ -46,10 +46,7 @@ enum Test {
 /// Whether a request meets all conditions, or at least one of each group of alternatives.
 pub(super) fn are_met(all: &[Condition], groups: &[String], request: &Request<'_>) -> bool {
     let mut rows = all.split_inclusive(|condition| !condition.is_alternative);
-    rows.all(|row| {
-        row.iter()
-            .any(|condition| condition.is_met(groups, request))
-    })
+    rows.all(|row| row.iter().any(|condition| condition.is_met(groups, request)))
 }
 
 impl Condition {
@@ -86,10 +83,7 @@ impl Condition {
         let is_file = || (request.is_file)(text.trim_start_matches('/'));
         match &self.test {
             Test::Matches(pattern) => pattern.find(&text).is_some(),
-            Test::Equals {
-                text: other,
-                is_negated,
-            } => (text == *other) != *is_negated,
+            Test::Equals { text: other, is_negated } => (text == *other) != *is_negated,
             Test::IsFile { is_negated } => (is_file() == Some(true)) != *is_negated,
             Test::IsDirectory { is_negated } => (is_file() == Some(false)) != *is_negated,
             Test::IsLink { is_negated } => *is_negated,
@@ -110,10 +104,7 @@ impl Test {
             "-l" | "-L" | "-h" => Self::IsLink { is_negated },
             _ if plain.starts_with(['-', '<', '>']) => Self::Unknown,
             _ => match plain.strip_prefix('=') {
-                Some(text) => Self::Equals {
-                    text: text.trim_matches('"').to_owned(),
-                    is_negated,
-                },
+                Some(text) => Self::Equals { text: text.trim_matches('"').to_owned(), is_negated },
                 None => Pattern::of(text, flags).map_or(Self::Unknown, Self::Matches),
             },
         }
@@ -198,7 +189,5 @@ fn variable(name: &str, request: &Request<'_>) -> String {
 
 fn header(headers: &HeaderMap, name: &str) -> String {
     let value = headers.get(name.to_ascii_lowercase());
-    value.map_or_else(String::new, |value| {
-        String::from_utf8_lossy(value.as_bytes()).into_owned()
-    })
+    value.map_or_else(String::new, |value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }

@@ -34,11 +34,7 @@ async fn site() -> Site {
     let public = project.path().join("public");
     fs::create_dir(&public).unwrap();
     fs::write(public.join("index.php"), FRONT).unwrap();
-    fs::write(
-        public.join("a.php"),
-        "<?php echo $_SERVER['PATH_INFO'], __DIR__;",
-    )
-    .unwrap();
+    fs::write(public.join("a.php"), "<?php echo $_SERVER['PATH_INFO'], __DIR__;").unwrap();
     fs::write(public.join("style.css"), "body {}").unwrap();
     fs::create_dir(public.join("lib")).unwrap();
     fs::write(public.join("lib/.htaccess"), "Require all denied").unwrap();
@@ -90,12 +86,8 @@ async fn php_scripts_get_the_usual_server_variables() {
     let url = |path: &str| format!("http://{}{path}", site.address);
 
     let request = site.client.post(url("/shop/7?a=b%20c"));
-    let request = request
-        .header("X-Forwarded-Proto", "https")
-        .header("X-Forwarded-For", "192.0.2.7");
-    let request = request
-        .header("Host", "shop.example.com")
-        .header("Cookie", "id=5");
+    let request = request.header("X-Forwarded-Proto", "https").header("X-Forwarded-For", "192.0.2.7");
+    let request = request.header("Host", "shop.example.com").header("Cookie", "id=5");
     let request = request.header("Content-Type", "application/x-www-form-urlencoded");
     let seen = json(&site, request.body("x=1&y=%C3%A4")).await;
 
@@ -115,14 +107,8 @@ async fn php_scripts_get_the_usual_server_variables() {
         assert_eq!(server[name], value, "{name}");
     }
     let page = site.get("/a.php/one/two").await.text().await.unwrap();
-    assert!(
-        page.starts_with("/one/two/") && page.ends_with("/public"),
-        "{page}"
-    );
-    assert_eq!(
-        site.get("/style.css").await.text().await.unwrap(),
-        "body {}"
-    );
+    assert!(page.starts_with("/one/two/") && page.ends_with("/public"), "{page}");
+    assert_eq!(site.get("/style.css").await.text().await.unwrap(), "body {}");
     for path in ["/lib/tool.php", "/lib/tool.php/x"] {
         let refused = site.get(path).await;
         assert_eq!(refused.status(), StatusCode::FORBIDDEN, "{path}");
@@ -142,14 +128,10 @@ async fn uploads_arrive_whole_with_a_length_or_in_chunks() {
     let site = site().await;
     let url = format!("http://{}/upload", site.address);
     let part = "x".repeat(9 << 20);
-    let form = format!(
-        "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n{part}\r\n--b--\r\n"
-    );
+    let form =
+        format!("--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n{part}\r\n--b--\r\n");
 
-    let request = site
-        .client
-        .post(&url)
-        .header("Content-Type", "multipart/form-data; boundary=b");
+    let request = site.client.post(&url).header("Content-Type", "multipart/form-data; boundary=b");
     assert_eq!(json(&site, request.body(form)).await["file"], 9 << 20);
 
     let head = "POST /upload HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 300000000\r\n\r\n";
@@ -157,10 +139,7 @@ async fn uploads_arrive_whole_with_a_length_or_in_chunks() {
 
     let chunks = (0..300).map(|_| Ok::<_, std::io::Error>(vec![7_u8; 10_000]));
     let stream = reqwest::Body::wrap_stream(futures_util::stream::iter(chunks));
-    let request = site
-        .client
-        .put(&url)
-        .header("Content-Type", "application/octet-stream");
+    let request = site.client.put(&url).header("Content-Type", "application/octet-stream");
     assert_eq!(json(&site, request.body(stream)).await["body"], 3_000_000);
     end(site).await;
 }
@@ -228,12 +207,9 @@ async fn rewrite_rules_run_scripts_and_never_expose_their_source() {
     let at = |name: &str| project.path().join(name);
     fs::write(at("api.php"), "<?php echo 'made ', 1 + 1;").unwrap();
     fs::write(at("old.html"), "old").unwrap();
-    fs::write(
-        at("_redirects"),
-        "/v1/* /api.php 200\n/old.html /api.php 200!\n",
-    )
-    .unwrap();
-    let protected = "/in/*\n  Basic-Auth: me:secret\n/admin.php\n  Basic-Auth: me:secret\n/about.html\n  Basic-Auth: me:secret\n";
+    fs::write(at("_redirects"), "/v1/* /api.php 200\n/old.html /api.php 200!\n").unwrap();
+    let protected =
+        "/in/*\n  Basic-Auth: me:secret\n/admin.php\n  Basic-Auth: me:secret\n/about.html\n  Basic-Auth: me:secret\n";
     fs::write(at("_headers"), protected).unwrap();
     fs::write(at("admin.php"), "<?php echo 'inside';").unwrap();
     fs::write(at("about.html"), "inside").unwrap();
@@ -252,24 +228,10 @@ async fn rewrite_rules_run_scripts_and_never_expose_their_source() {
     let site = Site::serve(project, site).await;
 
     for path in ["/v1/users", "/old.html", "/api.php"] {
-        assert_eq!(
-            site.get(path).await.text().await.unwrap(),
-            "made 2",
-            "{path}"
-        );
+        assert_eq!(site.get(path).await.text().await.unwrap(), "made 2", "{path}");
     }
-    assert_eq!(
-        site.get("/uploads/cat.txt").await.text().await.unwrap(),
-        "miaow"
-    );
-    for path in [
-        "/in/a",
-        "/admin.php",
-        "/admin.php/x",
-        "/about.html",
-        "/about",
-        "/%61bout",
-    ] {
+    assert_eq!(site.get("/uploads/cat.txt").await.text().await.unwrap(), "miaow");
+    for path in ["/in/a", "/admin.php", "/admin.php/x", "/about.html", "/about", "/%61bout"] {
         let status = site.get(path).await.status();
         assert_eq!(status, StatusCode::UNAUTHORIZED, "{path}");
     }

@@ -12,31 +12,20 @@ const PASSWORD: &str = "sésame: ouvre-toi";
 #[tokio::test]
 async fn routers_admit_only_authorized_visitors_even_without_pacemakers() -> Result<()> {
     let mut shop = Shop::start().await?;
-    shop.cluster
-        .deploy(&application("shop", &[("http", json!({"name": "web"}))])?)
-        .await?;
+    shop.cluster.deploy(&application("shop", &[("http", json!({"name": "web"}))])?).await?;
 
     shop.pm("access allow shop 127.0.0.0/8").await?;
     for router in ROUTERS {
-        assert_eq!(
-            status(shop.get(router, "/").header("x-forwarded-for", "127.0.0.1")).await?,
-            403
-        );
+        assert_eq!(status(shop.get(router, "/").header("x-forwarded-for", "127.0.0.1")).await?, 403);
     }
-    shop.pm(&format!(
-        "access allow shop ::1,{}/24",
-        shop.cluster.network.observer()
-    ))
-    .await?;
-    shop.pm_with("access password shop customer", PASSWORD)
-        .await?;
+    shop.pm(&format!("access allow shop ::1,{}/24", shop.cluster.network.observer())).await?;
+    shop.pm_with("access password shop customer", PASSWORD).await?;
     password_is_needed(&shop).await?;
     shop.pm("access login shop on").await?;
     shop.pm("access password shop customer --remove").await?;
     login_is_needed(&shop).await?;
 
-    shop.pm_with("access password shop customer", PASSWORD)
-        .await?;
+    shop.pm_with("access password shop customer", PASSWORD).await?;
     shop.cluster.kill_agents(&[1, 3])?;
     shop.cluster.start_agent(3)?;
     password_is_needed(&shop).await?;
@@ -54,21 +43,15 @@ async fn routers_admit_only_authorized_visitors_even_without_pacemakers() -> Res
 }
 
 #[tokio::test]
-async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_rules() -> Result<()>
-{
+async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_rules() -> Result<()> {
     let shop = Shop::start().await?;
     let mut web = application("shop", &[("http", json!({"name": "web"}))])?;
     shop.cluster.deploy(&web).await?;
     let host = shop.cluster.host("shop");
     let get = |router, host: String| shop.client.get(shop.url(router, "/")).header("host", host);
 
-    for (access, refusal) in [
-        (json!({"login": "people"}), 401),
-        (json!({"networks": "::1"}), 403),
-    ] {
-        shop.cluster
-            .deploy(web.set("/instances/0/access", access)?)
-            .await?;
+    for (access, refusal) in [(json!({"login": "people"}), 401), (json!({"networks": "::1"}), 403)] {
+        shop.cluster.deploy(web.set("/instances/0/access", access)?).await?;
         for router in ROUTERS {
             assert_eq!(status(shop.get(router, "/")).await?, refusal);
             assert_eq!(status(get(router, format!("1.{host}"))).await?, refusal);
@@ -77,17 +60,13 @@ async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_ru
         shop.wait_for_status("/", 200).await?;
     }
 
-    shop.pm_with("access password shop customer", PASSWORD)
-        .await?;
+    shop.pm_with("access password shop customer", PASSWORD).await?;
     shop.pm("workspace create live").await?;
     shop.pm("publish shop --to live --yes").await?;
     for router in ROUTERS {
         let copy = || get(router, host.replace(".default.", ".live."));
         assert_eq!(status(copy()).await?, 401);
-        assert_eq!(
-            status(copy().basic_auth("customer", Some(PASSWORD))).await?,
-            200
-        );
+        assert_eq!(status(copy().basic_auth("customer", Some(PASSWORD))).await?, 200);
     }
     shop.cluster.mark_passed();
     Ok(())
@@ -96,16 +75,10 @@ async fn neither_an_older_release_nor_a_published_copy_is_a_way_around_access_ru
 async fn password_is_needed(shop: &Shop) -> Result<()> {
     shop.wait_for_status("/", 401).await?;
     for router in ROUTERS {
-        let wrong = shop
-            .get(router, "/")
-            .basic_auth("other", Some(PASSWORD))
-            .send()
-            .await?;
+        let wrong = shop.get(router, "/").basic_auth("other", Some(PASSWORD)).send().await?;
         assert!(header(&wrong, "www-authenticate")?.starts_with("Basic "));
-        let versioned = shop
-            .client
-            .get(shop.url(router, "/"))
-            .header("host", format!("1.{}", shop.cluster.host("shop")));
+        let versioned =
+            shop.client.get(shop.url(router, "/")).header("host", format!("1.{}", shop.cluster.host("shop")));
         assert_eq!(status(versioned).await?, 401);
 
         let cached = shop
@@ -115,91 +88,52 @@ async fn password_is_needed(shop: &Shop) -> Result<()> {
             .await?;
         assert_eq!(header(&cached, "cache-control")?, "private, max-age=9");
         let right = shop.get(router, "/").basic_auth("customer", Some(PASSWORD));
-        let seen = echoed(
-            right
-                .header("x-forwarded-user", "admin")
-                .header("x_forwarded_user", "admin"),
-        )
-        .await?;
+        let seen = echoed(right.header("x-forwarded-user", "admin").header("x_forwarded_user", "admin")).await?;
         assert_eq!(seen["x-forwarded-user"], "customer");
-        assert!(
-            seen["x_forwarded_user"].is_null() && seen["authorization"].is_null(),
-            "{seen}"
-        );
+        assert!(seen["x_forwarded_user"].is_null() && seen["authorization"].is_null(), "{seen}");
     }
     Ok(())
 }
 
 /// Invites the user `tester`, and returns the cookie of its session at the console.
 async fn sign_in(shop: &Shop, client: &Client, port: u16) -> Result<String> {
-    let invited: Value = serde_json::from_str(
-        &shop
-            .pm("user invite tester --role viewer --format json")
-            .await?,
-    )?;
-    let invitation = invited["invitation"]
-        .as_str()
-        .context("there is an invitation")?;
+    let invited: Value = serde_json::from_str(&shop.pm("user invite tester --role viewer --format json").await?)?;
+    let invitation = invited["invitation"].as_str().context("there is an invitation")?;
     let form = client
         .post(format!("https://{}:{port}/invitation", shop.console()))
         .header("sec-fetch-site", "same-origin")
         .header("content-type", "application/x-www-form-urlencoded")
-        .body(format!(
-            "invitation={invitation}&password=four+green+words&again=four+green+words"
-        ));
+        .body(format!("invitation={invitation}&password=four+green+words&again=four+green+words"));
     cookie(&form.send().await?)
 }
 
 /// The login begins at one router, and ends at the other.
 async fn login_is_needed(shop: &Shop) -> Result<()> {
-    let ((_, clients), port) = (
-        shop.with_https().await?,
-        shop.cluster.https(ROUTERS[0]).port(),
-    );
+    let ((_, clients), port) = (shop.with_https().await?, shop.cluster.https(ROUTERS[0]).port());
     let page = format!("https://{}:{port}/orders?page=2", shop.cluster.host("shop"));
     let console_cookie = sign_in(shop, &clients[0], port).await?;
     let console = |url: &str| clients[0].get(url).header("cookie", &console_cookie);
 
-    let challenge = clients[0]
-        .get(&page)
-        .header("accept", "text/html")
-        .send()
-        .await?;
+    let challenge = clients[0].get(&page).header("accept", "text/html").send().await?;
     let (enter, state) = (header(&challenge, "location")?, cookie(&challenge)?);
-    for forged_url in [
-        enter.replace("web.shop", "web.other"),
-        enter.replace(&format!("%3A{port}"), "%3A5222"),
-    ] {
+    for forged_url in [enter.replace("web.shop", "web.other"), enter.replace(&format!("%3A{port}"), "%3A5222")] {
         assert_eq!(status(console(&forged_url)).await?, 404);
     }
     let entered = console(enter).send().await?;
     let ticket = header(&entered, "refresh")?.trim_start_matches("0; url=");
-    assert_eq!(
-        status(clients[1].get(ticket).header("cookie", format!("{state}0"))).await?,
-        403
-    );
-    let callback = clients[1]
-        .get(ticket)
-        .header("cookie", state)
-        .send()
-        .await?;
+    assert_eq!(status(clients[1].get(ticket).header("cookie", format!("{state}0"))).await?, 403);
+    let callback = clients[1].get(ticket).header("cookie", state).send().await?;
     assert_eq!(header(&callback, "location")?, page);
 
     let session = cookie(&callback)?;
     for client in &clients {
         let seen = echoed(client.get(&page).header("cookie", &session)).await?;
-        assert!(
-            seen["x-forwarded-user"] == "tester" && seen["cookie"].is_null(),
-            "{seen}"
-        );
+        assert!(seen["x-forwarded-user"] == "tester" && seen["cookie"].is_null(), "{seen}");
     }
     shop.pm("user role tester none").await?;
     for client in &clients {
         let poll = || async {
-            status(client.get(&page).header("cookie", &session))
-                .await
-                .ok()
-                .filter(|status| *status == 401)
+            status(client.get(&page).header("cookie", &session)).await.ok().filter(|status| *status == 401)
         };
         eventually("the session has ended", poll).await?;
     }

@@ -14,32 +14,18 @@ async fn rules_set_with_the_cli_apply_at_each_router_and_survive_a_rollback() ->
     let shop = Shop::start().await?;
     let mut web = application("shop", &[("http", json!({"name": "web"}))])?;
     shop.cluster.deploy(&web).await?;
-    shop.cluster
-        .deploy(web.set("/instances/0/redirects", json!("/old /new"))?)
-        .await?;
+    shop.cluster.deploy(web.set("/instances/0/redirects", json!("/old /new"))?).await?;
     shop.wait_for_status("/old", 301).await?;
-    shop.pm("domain add shop shop.localhost --redirect-to www.shop.localhost")
-        .await?;
-    shop.pm_with("error-page set shop -", "<h1>Sorry</h1>")
-        .await?;
-    shop.pm_with(
-        "maintenance on shop --page - --retry-after 2m --allow ::1",
-        "<h1>Bientôt</h1>",
-    )
-    .await?;
+    shop.pm("domain add shop shop.localhost --redirect-to www.shop.localhost").await?;
+    shop.pm_with("error-page set shop -", "<h1>Sorry</h1>").await?;
+    shop.pm_with("maintenance on shop --page - --retry-after 2m --allow ::1", "<h1>Bientôt</h1>").await?;
 
     shop.pm("rollback shop").await?;
 
     assert!(shop.pm("status shop").await?.contains("maintenance is on"));
     for router in ROUTERS {
         let response = shop.get(router, "/").send().await?;
-        assert_eq!(
-            (
-                response.status().as_u16(),
-                header(&response, "retry-after")?
-            ),
-            (503, "120")
-        );
+        assert_eq!((response.status().as_u16(), header(&response, "retry-after")?), (503, "120"));
         assert_eq!(response.text().await?, "<h1>Bientôt</h1>");
         for (method, status) in [(Method::GET, 301), (Method::POST, 308)] {
             let request = shop.client.request(method, shop.url(router, "/a?b=1"));
@@ -50,11 +36,7 @@ async fn rules_set_with_the_cli_apply_at_each_router_and_survive_a_rollback() ->
             );
         }
     }
-    shop.pm(&format!(
-        "maintenance on shop --allow {}",
-        shop.cluster.network.observer()
-    ))
-    .await?;
+    shop.pm(&format!("maintenance on shop --allow {}", shop.cluster.network.observer())).await?;
     shop.wait_for_status("/old", 200).await?;
     requests_are_held(&shop).await?;
     shop.pm("scale shop web=0").await?;

@@ -31,50 +31,26 @@ fn shop_with_rules() -> Result<TestApp> {
     let rpc = json!({"name": "rpc", "protocol": "grpc", "limits": {"concurrent": 1}});
     let echo = json!({"name": "echo", "tcp": 7007});
     let chat = json!({"name": "chat", "port": 4000, "tcp": [5222, "5223/tls", "5224:4000/proxy"]});
-    application(
-        "shop",
-        &[
-            ("http", web),
-            ("http", api),
-            ("http", git),
-            ("grpc", rpc),
-            ("tcp", chat),
-            ("tcp", echo),
-        ],
-    )
+    application("shop", &[("http", web), ("http", api), ("http", git), ("grpc", rpc), ("tcp", chat), ("tcp", echo)])
 }
 
 async fn path_needs_the_consent_of_another_application(shop: &Shop) -> Result<()> {
-    let mut blog = application(
-        "blog",
-        &[("http", json!({"name": "web", "env": {"RELEASE": "blog"}}))],
-    )?;
+    let mut blog = application("blog", &[("http", json!({"name": "web", "env": {"RELEASE": "blog"}}))])?;
     shop.cluster.deploy(&blog).await?;
     shop.wait_for_status("/blog", 503).await?;
     assert!(shop.pm("why shop").await?.contains("routes_from: [shop]"));
 
-    shop.cluster
-        .deploy(blog.set("/instances/0/routes_from", json!(["shop"]))?)
-        .await?;
+    shop.cluster.deploy(blog.set("/instances/0/routes_from", json!(["shop"]))?).await?;
     shop.pm("access login blog").await?;
     shop.wait_for_status("/blog", 401).await?;
     shop.pm("access login blog off").await?;
     for router in ROUTERS {
         let post = echoed(shop.get(router, "/blog/post")).await?;
-        assert_eq!(
-            [&post["release"], &post["url"], &post["x-forwarded-prefix"]],
-            ["blog", "/post", "/blog"]
-        );
+        assert_eq!([&post["release"], &post["url"], &post["x-forwarded-prefix"]], ["blog", "/post", "/blog"]);
     }
 
-    let conflict = shop
-        .cluster
-        .deploy(blog.set("/instances/0/tcp", json!(5222))?)
-        .await;
-    assert!(
-        format!("{conflict:?}").contains("port 5222 belongs to another application"),
-        "{conflict:?}"
-    );
+    let conflict = shop.cluster.deploy(blog.set("/instances/0/tcp", json!(5222))?).await;
+    assert!(format!("{conflict:?}").contains("port 5222 belongs to another application"), "{conflict:?}");
     Ok(())
 }
 
@@ -88,23 +64,14 @@ async fn paths_and_redirects(shop: &Shop, router: u8) -> Result<()> {
         let seen = echoed(shop.get(router, path)).await?;
         assert_eq!([&seen["type"], &seen["url"]], [instance_type, url]);
     }
-    assert_eq!(
-        shop.cluster
-            .get(router, "shop", "/api/%2E./admin")
-            .await?
-            .status,
-        400
-    );
+    assert_eq!(shop.cluster.get(router, "shop", "/api/%2E./admin").await?.status, 400);
     for (path, status, location) in [
         ("/old/a%20b/?c=1", 301, "/new/a%20b/?c=1"),
         ("/go-/other.test", 302, "/other.test"),
         ("/post/:day:day/1", 301, "/1/:day:day"),
     ] {
         let response = shop.get(router, path).send().await?;
-        assert_eq!(
-            (response.status().as_u16(), header(&response, "location")?),
-            (status, location)
-        );
+        assert_eq!((response.status().as_u16(), header(&response, "location")?), (status, location));
     }
     Ok(())
 }
@@ -117,11 +84,7 @@ async fn visitor_stays_with_an_instance(shop: &Shop) -> Result<()> {
         let again = echoed(shop.get(router, "/").header("cookie", &cookies)).await?;
         assert_eq!(again["instance"], first["instance"]);
     }
-    let forged = shop
-        .get(ROUTERS[1], "/")
-        .header("cookie", cookies + "x")
-        .send()
-        .await?;
+    let forged = shop.get(ROUTERS[1], "/").header("cookie", cookies + "x").send().await?;
     assert!(forged.status().is_success() && cookie(&forged).is_ok());
     Ok(())
 }
@@ -129,10 +92,7 @@ async fn visitor_stays_with_an_instance(shop: &Shop) -> Result<()> {
 async fn limits(shop: &Shop, router: u8) -> Result<()> {
     // A TCP connection has used the first of four.
     for expected in [200, 200, 200, 429] {
-        assert_eq!(
-            shop.cluster.get(router, "shop", "/git").await?.status,
-            expected
-        );
+        assert_eq!(shop.cluster.get(router, "shop", "/git").await?.status, expected);
     }
     let wait: u32 = header(&shop.get(router, "/git").send().await?, "retry-after")?.parse()?;
     assert!((800..=901).contains(&wait), "{wait}");
@@ -144,9 +104,7 @@ async fn limits(shop: &Shop, router: u8) -> Result<()> {
             format!("transfer-encoding: chunked\r\n\r\n{size:x}\r\n{body}\r\n0\r\n\r\n"),
         ] {
             let mut connection = Connection::open(shop.cluster.router(router)).await?;
-            let response = connection
-                .send(&format!("POST /api HTTP/1.1\r\nhost: {host}\r\n{rest}"))
-                .await?;
+            let response = connection.send(&format!("POST /api HTTP/1.1\r\nhost: {host}\r\n{rest}")).await?;
             assert_eq!(response.status, expected);
         }
     }
@@ -165,35 +123,24 @@ async fn compression(shop: &Shop, router: u8) -> Result<()> {
     let get = |path| shop.get(router, path).header("accept-encoding", "br, gzip");
     let text = "words ".repeat(20_000).into_bytes();
     let response = get("/text").send().await?;
-    assert_eq!(
-        [header(&response, "etag")?, header(&response, "vary")?],
-        ["W/\"1\"", "accept-encoding"]
-    );
+    assert_eq!([header(&response, "etag")?, header(&response, "vary")?], ["W/\"1\"", "accept-encoding"]);
     let mut decoder = GzDecoder::new(Vec::new());
     decoder.write_all(&response.bytes().await?)?;
     assert_eq!(decoder.finish()?, text);
 
-    let (mut stream, mut decoder) = (
-        get("/text?endless=1")
-            .timeout(default_timeout())
-            .send()
-            .await?,
-        GzDecoder::new(Vec::new()),
-    );
+    let (mut stream, mut decoder) =
+        (get("/text?endless=1").timeout(default_timeout()).send().await?, GzDecoder::new(Vec::new()));
     while *decoder.get_ref() != text {
         decoder.write_all(&stream.chunk().await?.context("the stream continues")?)?;
         decoder.flush()?;
     }
 
     for unchanged in [
-        shop.get(router, "/text")
-            .header("accept-encoding", "*, gzip;q=0"),
+        shop.get(router, "/text").header("accept-encoding", "*, gzip;q=0"),
         get("/text?cache-control=no-transform"),
         get("/text?content-type=text/event-stream"),
         get("/text?content-encoding=br"),
-        get("/text")
-            .header("sec-fetch-site", "cross-site")
-            .header("cookie", "a=1"),
+        get("/text").header("sec-fetch-site", "cross-site").header("cookie", "a=1"),
         get("/api/bare/text"),
     ] {
         assert_eq!(unchanged.send().await?.bytes().await?, text);
@@ -217,48 +164,20 @@ async fn other_protocols(shop: &Shop, router: u8, root: &str) -> Result<()> {
     assert_eq!(exchange(shop, router, 2022).await?, "git\nping");
     assert_eq!(exchange(shop, router, 7007).await?, "echo\nping");
     let proxied = exchange(shop, router, 5224).await?;
-    assert!(
-        proxied.starts_with(&format!(
-            "chat\nPROXY TCP4 {} ",
-            shop.cluster.network.observer()
-        )),
-        "{proxied}"
-    );
+    assert!(proxied.starts_with(&format!("chat\nPROXY TCP4 {} ", shop.cluster.network.observer())), "{proxied}");
 
-    let reset = async {
-        shop.get(router, "/shop.Orders")
-            .header("reset", 1)
-            .send()
-            .await?
-            .error_for_status()?
-            .text()
-            .await
-    };
-    assert!(
-        reset.await.is_err(),
-        "half a response must not look complete"
-    );
+    let reset =
+        async { shop.get(router, "/shop.Orders").header("reset", 1).send().await?.error_for_status()?.text().await };
+    assert!(reset.await.is_err(), "half a response must not look complete");
 
     let https = shop.cluster.https(router);
     let client = Command::new("node")
-        .arg(concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/tests/it/cluster/rules/client.mjs"
-        ))
-        .args([
-            &https.ip().to_string(),
-            &https.port().to_string(),
-            &shop.cluster.host("shop"),
-            root,
-        ])
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cluster/rules/client.mjs"))
+        .args([&https.ip().to_string(), &https.port().to_string(), &shop.cluster.host("shop"), root])
         .kill_on_drop(true)
         .output()
         .await?;
-    ensure!(
-        client.status.success(),
-        "{}",
-        String::from_utf8_lossy(&client.stderr)
-    );
+    ensure!(client.status.success(), "{}", String::from_utf8_lossy(&client.stderr));
     Ok(())
 }
 

@@ -10,34 +10,17 @@ use super::{ROUTERS, Shop, application, cookie, echoed, status};
 #[tokio::test]
 async fn weighted_release_gets_its_share_of_traffic_unless_it_regresses() -> Result<()> {
     let shop = Shop::start().await?;
-    let mut web = application(
-        "shop",
-        &[("http", json!({"name": "web", "env": {"RELEASE": "old"}}))],
-    )?;
+    let mut web = application("shop", &[("http", json!({"name": "web", "env": {"RELEASE": "old"}}))])?;
     shop.cluster.deploy(&web).await?;
     web.set("/instances/0/env/RELEASE", json!("new"))?;
-    shop.pm(&format!("deploy {} --no-promote", web.argument()?))
-        .await?;
+    shop.pm(&format!("deploy {} --no-promote", web.argument()?)).await?;
 
     visitors_keep_their_release(&shop).await?;
-    for (path, figures) in [
-        ("/?fail=new", "requests failed, compared with 0 of"),
-        ("/?slow=new", "95th percentile"),
-    ] {
+    for (path, figures) in [("/?fail=new", "requests failed, compared with 0 of"), ("/?slow=new", "95th percentile")] {
         shop.pm("release promote shop r2 --weight 50").await?;
         let reason = eventually("the release is rolled back", || async {
-            try_join_all(
-                ROUTERS
-                    .repeat(40)
-                    .into_iter()
-                    .map(|router| status(shop.get(router, path))),
-            )
-            .await
-            .ok()?;
-            shop.pm("why shop")
-                .await
-                .ok()
-                .filter(|reason| reason.contains("was rolled back"))
+            try_join_all(ROUTERS.repeat(40).into_iter().map(|router| status(shop.get(router, path)))).await.ok()?;
+            shop.pm("why shop").await.ok().filter(|reason| reason.contains("was rolled back"))
         })
         .await?;
         assert!(reason.contains(figures), "{reason}");
@@ -64,18 +47,10 @@ async fn weighted_release_gets_its_share_of_traffic_unless_it_regresses() -> Res
 /// Waits until a visitor with this number gets a release at both routers.
 async fn wait_for_release(shop: &Shop, draw: u8, release: &str) -> Result<()> {
     for router in ROUTERS {
-        eventually(
-            &format!("visitor {draw} gets the {release} release"),
-            || async {
-                let request = shop
-                    .get(router, "/")
-                    .header("cookie", format!("pm_router_release=r2.{draw}"));
-                echoed(request)
-                    .await
-                    .ok()
-                    .filter(|seen| seen["release"] == release)
-            },
-        )
+        eventually(&format!("visitor {draw} gets the {release} release"), || async {
+            let request = shop.get(router, "/").header("cookie", format!("pm_router_release=r2.{draw}"));
+            echoed(request).await.ok().filter(|seen| seen["release"] == release)
+        })
         .await?;
     }
     Ok(())

@@ -32,18 +32,9 @@ impl History {
     fn parse(text: &str) -> Result<Self> {
         let mut operations = Vec::new();
         for line in text.lines() {
-            let numbers: Vec<u64> = line
-                .split(' ')
-                .skip(1)
-                .map(str::parse)
-                .collect::<Result<_, _>>()?;
+            let numbers: Vec<u64> = line.split(' ').skip(1).map(str::parse).collect::<Result<_, _>>()?;
             let is_write = line.starts_with("write");
-            operations.push(Operation {
-                is_write,
-                started: numbers[0],
-                ended: numbers[1],
-                value: numbers[2],
-            });
+            operations.push(Operation { is_write, started: numbers[0], ended: numbers[1], value: numbers[2] });
         }
         operations.sort_by_key(|operation| operation.ended);
         Ok(Self(operations))
@@ -60,15 +51,9 @@ impl History {
 
     /// The longest time without an acknowledged write, from a time on.
     pub(super) fn longest_outage(&self, since: u64) -> u64 {
-        let ends = self
-            .writes()
-            .map(|write| write.ended)
-            .filter(|ended| *ended > since);
+        let ends = self.writes().map(|write| write.ended).filter(|ended| *ended > since);
         let ends: Vec<u64> = [since].into_iter().chain(ends).collect();
-        ends.windows(2)
-            .map(|pair| pair[1] - pair[0])
-            .max()
-            .unwrap_or(0)
+        ends.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0)
     }
 
     /// Fails if two writes got the same value, or if an operation saw less than one that had ended before it began.
@@ -77,20 +62,12 @@ impl History {
         let mut values: Vec<u64> = self.writes().map(|write| write.value).collect();
         values.sort_unstable();
         let duplicate = values.windows(2).find(|pair| pair[0] == pair[1]);
-        ensure!(
-            duplicate.is_none(),
-            "two writes were acknowledged with the same value: {duplicate:?}"
-        );
+        ensure!(duplicate.is_none(), "two writes were acknowledged with the same value: {duplicate:?}");
         let mut highest = vec![0];
         for operation in &self.0 {
-            let earlier = self
-                .0
-                .partition_point(|other| other.ended < operation.started);
+            let earlier = self.0.partition_point(|other| other.ended < operation.started);
             let minimum = highest[earlier] + u64::from(operation.is_write);
-            ensure!(
-                operation.value >= minimum,
-                "{operation:?} went back in time: expected at least {minimum}"
-            );
+            ensure!(operation.value >= minimum, "{operation:?} went back in time: expected at least {minimum}");
             highest.push(highest[highest.len() - 1].max(operation.value));
         }
         Ok(highest[highest.len() - 1])

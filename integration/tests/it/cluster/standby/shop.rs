@@ -49,20 +49,10 @@ impl Shop {
             .set("/instances/0/standalone", true.into())?
             .set("/instances/0/quantity", 3.into())?
             .set("/application/env", json!({ "HISTORY": history }))?
-            .set(
-                "/application/release",
-                json!({ "commands": [format!("psql \"$DATABASE_URL\" -c '{TABLES}'")] }),
-            )?
-            .set(
-                "/services",
-                json!([{ "name": "db", "plugin": POSTGRES, "standby": has_standby }]),
-            )?;
+            .set("/application/release", json!({ "commands": [format!("psql \"$DATABASE_URL\" -c '{TABLES}'")] }))?
+            .set("/services", json!([{ "name": "db", "plugin": POSTGRES, "standby": has_standby }]))?;
         cluster.deploy(&application).await?;
-        let shop = Self {
-            cluster,
-            history,
-            faults: Faults::default(),
-        };
+        let shop = Self { cluster, history, faults: Faults::default() };
         shop.counts().await?;
         Ok(shop)
     }
@@ -74,15 +64,7 @@ impl Shop {
 
     /// Runs a statement as the application.
     pub(super) async fn sql(&self, statement: &str) -> Result<String> {
-        let run = [
-            "run",
-            "shop",
-            "--",
-            "sh",
-            "-c",
-            "psql \"$DATABASE_URL\" -qAtc \"$0\"",
-            statement,
-        ];
+        let run = ["run", "shop", "--", "sh", "-c", "psql \"$DATABASE_URL\" -qAtc \"$0\"", statement];
         Ok(self.pm(&run).await?.trim().to_owned())
     }
 
@@ -105,32 +87,18 @@ impl Shop {
         self.pair_where(|_| true).await
     }
 
-    pub(super) async fn pair_where(
-        &self,
-        is_wanted: impl Fn((u8, u8)) -> bool,
-    ) -> Result<(u8, u8)> {
+    pub(super) async fn pair_where(&self, is_wanted: impl Fn((u8, u8)) -> bool) -> Result<(u8, u8)> {
         let found = eventually("the standby is in sync", || async {
             lasts(POLL_INTERVAL).await;
-            let view = self
-                .view()
-                .await
-                .filter(|view| view.is_in_sync && view.trouble.is_none())?;
+            let view = self.view().await.filter(|view| view.is_in_sync && view.trouble.is_none())?;
             let machine = |node| self.cluster.machine_of(node).ok();
-            machine(view.primary)
-                .zip(machine(view.node?))
-                .filter(|pair| is_wanted(*pair))
+            machine(view.primary).zip(machine(view.node?)).filter(|pair| is_wanted(*pair))
         });
         self.add_diagnostics(found.await).await
     }
 
     async fn view(&self) -> Option<StandbyView> {
-        self.cluster
-            .application("shop")
-            .await
-            .ok()?
-            .services
-            .pop()?
-            .standby
+        self.cluster.application("shop").await.ok()?.services.pop()?.standby
     }
 
     /// Adds the faults, the cluster's explanation and the servers' logs to an error.
@@ -138,10 +106,7 @@ impl Shop {
         let Err(error) = outcome else { return outcome };
         let reason = self.cluster.pm(&["why", "db.shop"]).await?;
         let logs = self.cluster.pm(&["logs", "db.shop"]).await?;
-        Err(error.context(format!(
-            "with {:?}:\n{}{}{}",
-            self.faults, reason.stdout, reason.stderr, logs.stdout
-        )))
+        Err(error.context(format!("with {:?}:\n{}{}{}", self.faults, reason.stdout, reason.stderr, logs.stdout)))
     }
 
     pub(super) async fn inject(&mut self, machine: u8, fault: Fault) -> Result<()> {
@@ -155,17 +120,12 @@ impl Shop {
     /// Checks the history, and that the database has each write exactly once.
     pub(super) async fn finish(self) -> Result<()> {
         let acknowledged = self.history()?.check()?;
-        let totals = "SELECT count(*), count(DISTINCT id), count(DISTINCT value), max(value), (TABLE counter) FROM writes";
+        let totals =
+            "SELECT count(*), count(DISTINCT id), count(DISTINCT value), max(value), (TABLE counter) FROM writes";
         let totals = self.sql(totals).await?;
-        let distinct: BTreeSet<u64> = totals
-            .split('|')
-            .map(str::parse)
-            .collect::<Result<_, _>>()?;
+        let distinct: BTreeSet<u64> = totals.split('|').map(str::parse).collect::<Result<_, _>>()?;
         let stored = distinct.first().context("the database has a counter")?;
-        ensure!(
-            distinct.len() == 1 && *stored >= acknowledged,
-            "{acknowledged} writes were acknowledged: {totals}"
-        );
+        ensure!(distinct.len() == 1 && *stored >= acknowledged, "{acknowledged} writes were acknowledged: {totals}");
         println!("all {acknowledged} writes are there");
         self.cluster.mark_passed();
         Ok(())

@@ -20,12 +20,8 @@ async fn one_server_with_only_the_advised_commands_is_restored() -> Result<()> {
     fs::create_dir_all(buckets.join("backups"))?;
     let bucket = serve_at(&buckets, servers.network.observer()).await?;
     let api = servers.port(1, 4250);
-    let variables =
-        format!("api={api} endpoint=http://{bucket} key={ACCESS_KEY} secret=\"{SECRET}\"");
-    ensure_contains(
-        &servers.run("pm up --minimal one").await?,
-        &["`pm cluster bucket s3://"],
-    )?;
+    let variables = format!("api={api} endpoint=http://{bucket} key={ACCESS_KEY} secret=\"{SECRET}\"");
+    ensure_contains(&servers.run("pm up --minimal one").await?, &["`pm cluster bucket s3://"])?;
     let mut all = Vec::new();
     for row in [Row::Plain, Row::Files, Row::Redis] {
         all.push(Counter::deploy((&computer, servers.port(1, 80)), row, "").await?);
@@ -35,9 +31,7 @@ async fn one_server_with_only_the_advised_commands_is_restored() -> Result<()> {
     let steps = "risk_is_reported_until_accepted one_step_protects_everything only_new_packages_are_uploaded \
                  damage_is_found_and_repaired new_application_is_backed_up one_file_can_be_had \
                  another_bucket_needs_two_approvals";
-    servers
-        .run_steps("one_server.sh", &variables, steps)
-        .await?;
+    servers.run_steps("one_server.sh", &variables, steps).await?;
     // The backup of the cluster does not know this one.
     all[1].write().await?;
     servers.run("pm service backup files kept").await?;

@@ -57,7 +57,8 @@ impl Row {
             }
             (name, kind) => {
                 let env = json!({ "SERVER": "{hostname}", "SERVER_AT": "{port}", "ACCOUNT": "{username}", "SECRET": "{password}" });
-                manifest["services"] = json!([{ "name": name, "plugin": format!("paasmaker.service.{kind}"), "env": env }]);
+                manifest["services"] =
+                    json!([{ "name": name, "plugin": format!("paasmaker.service.{kind}"), "env": env }]);
             }
         }
         match self {
@@ -67,7 +68,8 @@ impl Row {
             Self::Sqlite => manifest["application"]["standby"] = true.into(),
             Self::Plain | Self::Files | Self::Image | Self::Mariadb | Self::Redis => {}
         }
-        web["runtime"] = json!({ "plugin": format!("paasmaker.runtime.{plugin}"), "version": 1, "parameters": parameters });
+        web["runtime"] =
+            json!({ "plugin": format!("paasmaker.runtime.{plugin}"), "version": 1, "parameters": parameters });
         manifest["instances"] = json!([web]);
         manifest
     }
@@ -90,11 +92,7 @@ pub(super) struct Counter {
 }
 
 impl Counter {
-    pub(super) async fn deploy(
-        (computer, router): (&Computer, SocketAddr),
-        row: Row,
-        suffix: &str,
-    ) -> Result<Self> {
+    pub(super) async fn deploy((computer, router): (&Computer, SocketAddr), row: Row, suffix: &str) -> Result<Self> {
         let (name, (service, store)) = (format!("{row:?}{suffix}").to_lowercase(), row.storage());
         let project = computer.0.join(&name);
         fs::create_dir_all(project.join("cgi-bin"))?;
@@ -103,22 +101,11 @@ impl Counter {
             ("store", store),
             ("start", include_str!("start.sh")),
             ("cgi-bin/numbers", include_str!("numbers.sh")),
-            (
-                "prepare",
-                if row == Row::Image {
-                    include_str!("image.sh")
-                } else {
-                    ""
-                },
-            ),
+            ("prepare", if row == Row::Image { include_str!("image.sh") } else { "" }),
         ] {
             fs::write(project.join(file), text)?;
         }
-        computer
-            .run(&format!(
-                "cd {name}; chmod +x cgi-bin/*; bash prepare; pm deploy"
-            ))
-            .await?;
+        computer.run(&format!("cd {name}; chmod +x cgi-bin/*; bash prepare; pm deploy")).await?;
         Ok(Self {
             computer: computer.clone(),
             row,
@@ -134,40 +121,22 @@ impl Counter {
 
     /// Runs a verb of `pm service` on its service.
     pub(super) async fn service(&self, verb: &str) -> Result<String> {
-        self.computer
-            .run(&format!("pm service {verb} {}", self.target))
-            .await
+        self.computer.run(&format!("pm service {verb} {}", self.target)).await
     }
 
     /// Waits until its service is in a state.
-    pub(super) async fn until(
-        &self,
-        state: &str,
-        is_reached: impl Fn(&ServiceView) -> bool,
-    ) -> Result<()> {
+    pub(super) async fn until(&self, state: &str, is_reached: impl Fn(&ServiceView) -> bool) -> Result<()> {
         let reached = eventually(state, async || {
             lasts(Duration::from_secs(2)).await;
-            serde_json::from_str(&self.service("show --format json").await.ok()?)
-                .ok()
-                .filter(&is_reached)
+            serde_json::from_str(&self.service("show --format json").await.ok()?).ok().filter(&is_reached)
         });
         reached.await.map(drop)
     }
 
     async fn request(&self, query: &str) -> Result<String> {
         let mut connection = Connection::open(self.router.get()).await?;
-        let response = connection
-            .get(
-                &format!("{}.test", self.name),
-                &format!("/cgi-bin/numbers?{query}"),
-            )
-            .await?;
-        ensure!(
-            response.status == 200,
-            "{}: {}",
-            response.status,
-            response.text()
-        );
+        let response = connection.get(&format!("{}.test", self.name), &format!("/cgi-bin/numbers?{query}")).await?;
+        ensure!(response.status == 200, "{}: {}", response.status, response.text());
         Ok(response.text())
     }
 
@@ -190,10 +159,8 @@ impl Counter {
     /// Waits until its asynchronous standby has all writes so far.
     pub(super) async fn await_copy(&self) -> Result<()> {
         let now = Some(wall_clock());
-        self.until("its standby has a new copy", |service| {
-            service.standby.as_ref().is_some_and(|one| one.at > now)
-        })
-        .await
+        self.until("its standby has a new copy", |service| service.standby.as_ref().is_some_and(|one| one.at > now))
+            .await
     }
 
     /// Stores another number, and returns it.
@@ -224,30 +191,17 @@ impl Counter {
     /// Checks that it takes writes, and has all numbers that it has acknowledged up to `last`. Returns what it has.
     pub(super) async fn has_all_up_to(&self, last: u32) -> Result<BTreeSet<u32>> {
         self.write().await?;
-        let listed =
-            eventually("it lists its numbers", async || self.request("").await.ok()).await?;
-        let stored = listed
-            .lines()
-            .map(str::parse)
-            .collect::<Result<BTreeSet<u32>, _>>()?;
-        let missing: Vec<u32> = self
-            .acknowledged
-            .borrow()
-            .range(..=last)
-            .filter(|one| !stored.contains(one))
-            .copied()
-            .collect();
+        let listed = eventually("it lists its numbers", async || self.request("").await.ok()).await?;
+        let stored = listed.lines().map(str::parse).collect::<Result<BTreeSet<u32>, _>>()?;
+        let missing: Vec<u32> =
+            self.acknowledged.borrow().range(..=last).filter(|one| !stored.contains(one)).copied().collect();
         ensure!(missing.is_empty(), "it has lost {missing:?}");
         Ok(stored)
     }
 }
 
 /// Runs the command in a message that begins with these words. If that wants a confirmation, runs the one it prints.
-pub(super) async fn run_suggested(
-    computer: &Computer,
-    message: &str,
-    words: &str,
-) -> Result<String> {
+pub(super) async fn run_suggested(computer: &Computer, message: &str, words: &str) -> Result<String> {
     let command = |text: &str| {
         let rest = text.find(words).and_then(|start| text.get(start..));
         rest.and_then(|rest| rest.split(['`', '\n']).next())

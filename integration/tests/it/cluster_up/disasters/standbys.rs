@@ -44,27 +44,16 @@ async fn first_machines_data_is_restored_after_two_takeovers() -> Result<()> {
     let mut first_losses = None;
     for machine in [2, 3] {
         let mut faults = Faults::default();
-        for_all(&all, async |counter| {
-            counter.write().await.and(counter.await_copy().await)
-        })
-        .await?;
+        for_all(&all, async |counter| counter.write().await.and(counter.await_copy().await)).await?;
         for_all(&all, Counter::write).await?;
-        let written = Vec::from_iter(
-            all.iter()
-                .map(|counter| counter.acknowledged.borrow().clone()),
-        );
+        let written = Vec::from_iter(all.iter().map(|counter| counter.acknowledged.borrow().clone()));
         let before = wall_clock();
-        faults
-            .inject(&mut cluster, machine, Fault::PowerCut)
-            .await?;
+        faults.inject(&mut cluster, machine, Fault::PowerCut).await?;
         // On a busy machine, the cut itself takes seconds.
         first_losses.get_or_insert_with(|| (before.0 - 5_000..wall_clock().0 + 5_000, written));
         for_all(&all, take_over).await?;
         if machine == 3 {
-            for_all(&all, async |counter| {
-                ensure_contains(&counter.service("show").await?, &["which is away"])
-            })
-            .await?;
+            for_all(&all, async |counter| ensure_contains(&counter.service("show").await?, &["which is away"])).await?;
         }
         faults.repair(&mut cluster)?;
         for_all(&all, await_return).await?;
@@ -72,30 +61,16 @@ async fn first_machines_data_is_restored_after_two_takeovers() -> Result<()> {
 
     let (cut, written) = first_losses.context("a power cut")?;
     for (counter, numbers) in all.iter().zip(written) {
-        let service: ServiceView =
-            serde_json::from_str(&counter.service("show --format json").await?)?;
+        let service: ServiceView = serde_json::from_str(&counter.service("show --format json").await?)?;
         let copies = service.backups.iter().filter_map(|backup| {
-            Some((
-                backup,
-                format!(
-                    "pm service restore {} --swap {}",
-                    counter.target,
-                    backup.copy.as_ref()?.name
-                ),
-            ))
+            Some((backup, format!("pm service restore {} --swap {}", counter.target, backup.copy.as_ref()?.name)))
         });
-        let files = service
-            .earlier_files
-            .iter()
-            .filter_map(|files| Some((&files.backup, files.command.clone()?)));
+        let files = service.earlier_files.iter().filter_map(|files| Some((&files.backup, files.command.clone()?)));
         let found: Vec<_> = copies.chain(files).collect();
         let [_, (first, command)] = &found[..] else {
             anyhow::bail!("both machines' data is listed: {service:#?}");
         };
-        ensure!(
-            cut.contains(&first.data_time().0),
-            "{first:?} is not from {cut:?}"
-        );
+        ensure!(cut.contains(&first.data_time().0), "{first:?} is not from {cut:?}");
 
         run_suggested(&counter.computer, command, "pm service restore").await?;
 
@@ -133,10 +108,7 @@ async fn run(rows: &[Row], events: &[(Victim, Fault)]) -> Result<()> {
         let started = Instant::now();
         let outcome = lose_primary(&mut cluster, &all, machines, *event).await;
         outcome.with_context(|| format!("{event:?}"))?;
-        println!(
-            "{event:?}: all copies were intact after {:.0?}",
-            started.elapsed()
-        );
+        println!("{event:?}: all copies were intact after {:.0?}", started.elapsed());
         machines.reverse();
     }
     cluster.mark_passed();
@@ -194,21 +166,12 @@ async fn lose_primary(
 }
 
 async fn await_return(counter: &Counter) -> Result<()> {
-    let has_copy = |service: &ServiceView| {
-        service
-            .standby
-            .as_ref()
-            .is_some_and(|standby| standby.at.is_some())
-    };
-    counter
-        .until("the old machine is the standby", has_copy)
-        .await
+    let has_copy = |service: &ServiceView| service.standby.as_ref().is_some_and(|standby| standby.at.is_some());
+    counter.until("the old machine is the standby", has_copy).await
 }
 
 async fn while_all_write<T>(all: &[Counter], event: impl Future<Output = T>) -> T {
-    let writers = all
-        .iter()
-        .map(|one| one.while_writing(std::future::pending::<()>()));
+    let writers = all.iter().map(|one| one.while_writing(std::future::pending::<()>()));
     tokio::select! {
         outcome = event => outcome,
         _ = join_all(writers) => unreachable!("they write until the event ends"),
@@ -265,11 +228,7 @@ async fn check_rescue(one: &Counter) -> Result<()> {
     let swapped = run_suggested(&one.computer, &swap, "pm service restore").await?;
 
     // A power cut takes files that were not flushed, and Redis flushes once a second.
-    let last = if [Row::Files, Row::Redis].contains(&one.row) {
-        0
-    } else {
-        u32::MAX
-    };
+    let last = if [Row::Files, Row::Redis].contains(&one.row) { 0 } else { u32::MAX };
     one.has_all_up_to(last).await.context("the rescued data")?;
     one.acknowledged.replace(live);
     run_suggested(&one.computer, &swapped, "pm service restore").await?;
@@ -282,13 +241,7 @@ mod soak {
     #[tokio::test]
     async fn every_copy_is_intact_after_each_fault_of_either_machine() -> Result<()> {
         require(&[need::POSTGRES, need::MARIADB, need::REDIS, need::BUILDAH]);
-        let rows = [
-            Row::Sqlite,
-            Row::Files,
-            Row::Image,
-            Row::Mariadb,
-            Row::Redis,
-        ];
+        let rows = [Row::Sqlite, Row::Files, Row::Image, Row::Mariadb, Row::Redis];
         let faults = [Fault::CutOff, Fault::PowerCut, Fault::FullDisk].into_iter();
         let events = faults.flat_map(|fault| [(Victim::Primary, fault), (Victim::Standby, fault)]);
         run(&rows, &events.collect::<Vec<_>>()).await

@@ -57,24 +57,16 @@ impl Machine {
     pub(super) async fn start(disk: Option<usize>) -> Result<Self> {
         require(&[need::ROOT, need::POSTGRES_17]);
         let old = need::POSTGRES.path();
-        let old = old
-            .parent()
-            .and_then(Path::file_name)
-            .and_then(|old| old.to_str());
-        let old = old
-            .filter(|old| *old < NEW)
-            .unwrap_or_else(|| need::POSTGRES_17.skip());
+        let old = old.parent().and_then(Path::file_name).and_then(|old| old.to_str());
+        let old = old.filter(|old| *old < NEW).unwrap_or_else(|| need::POSTGRES_17.skip());
         let dir = tempfile::tempdir()?;
         let programs = dir.path().join("programs");
         let mut copy = Command::new("cp");
         let copied = copy.args(["-a", "/usr/lib/postgresql"]).arg(&programs);
         ensure!(copied.status()?.success(), "could not copy the programs");
-        let mut dev = DevProcess::start_with(DevOptions {
-            isolated: true,
-            postgres: Some(programs),
-            ..DevOptions::default()
-        })
-        .await?;
+        let mut dev =
+            DevProcess::start_with(DevOptions { isolated: true, postgres: Some(programs), ..DevOptions::default() })
+                .await?;
         let all_data = dev.data().join("heart/data");
         let mut small = None;
         if let Some(size) = disk {
@@ -88,14 +80,7 @@ impl Machine {
         let url = database_url(&dev).await?;
         query(&url, CONTENT).await.context("it takes the content")?;
         let server = dev.application("db.shop").await?.id;
-        Ok(Self {
-            data: all_data.join(format!("{server}/data")),
-            disk: small,
-            old: old.to_owned(),
-            dev,
-            url,
-            dir,
-        })
+        Ok(Self { data: all_data.join(format!("{server}/data")), disk: small, old: old.to_owned(), dev, url, dir })
     }
 
     pub(super) fn install_new(&self) -> Result<()> {
@@ -134,11 +119,7 @@ impl Machine {
     }
 
     /// Waits until the live data and the copy show a step. Returns false if the upgrade ends first.
-    pub(super) async fn wait_for_step(
-        &self,
-        number: u64,
-        step: fn(&Path, &Path) -> bool,
-    ) -> Result<bool> {
+    pub(super) async fn wait_for_step(&self, number: u64, step: fn(&Path, &Path) -> bool) -> Result<bool> {
         let live = self.data.join("postgres");
         let copy = self.data.join(format!("postgres.{number}.partial"));
         let reached = || std::future::ready(step(&live, &copy).then_some(()));

@@ -12,9 +12,7 @@ use crate::api_calls::{PageResult, Refusal, Visitor};
 use crate::fields::{action, field, fields_form, joined, optional, parse, table};
 use crate::labels::{Tone, state, time, wrapping};
 use crate::page::{FormResponse, Page, form, page, redirect, sentence};
-use common::api::certificates::{
-    ADD, AuthorityRequest, LIST, NewAuthority, NewCertificate, REMOVE, SET_AUTHORITY,
-};
+use common::api::certificates::{ADD, AuthorityRequest, LIST, NewAuthority, NewCertificate, REMOVE, SET_AUTHORITY};
 use common::api::{NoQuery, cluster};
 use common::rights::UserRole;
 
@@ -55,10 +53,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
             (action("/admin/certificates/remove", "Remove", &format!("Remove the certificate of {name}?"), &[("hostname", name)]))
         } }
     });
-    let directory = all
-        .authority
-        .as_ref()
-        .and_then(|authority| authority.directory.as_deref());
+    let directory = all.authority.as_ref().and_then(|authority| authority.directory.as_deref());
     Ok(frame(&rights, PATH)
         .live("hostname", html! { p { "Applications get hostnames below " code { (cluster.hostname) } "." } })
         .fixed(fields_form("/admin/hostname", "Use this domain", &[
@@ -91,9 +86,7 @@ struct HostnameForm {
 }
 
 async fn set_hostname(visitor: Visitor, (): (), form: HostnameForm) -> PageResult<FormResponse> {
-    visitor
-        .change(&cluster::SET_HOSTNAME, parse(&form.hostname)?, &())
-        .await?;
+    visitor.change(&cluster::SET_HOSTNAME, parse(&form.hostname)?, &()).await?;
     redirect(PATH)
 }
 
@@ -121,14 +114,6 @@ async fn set_authority(visitor: Visitor, (): (), form: AuthorityForm) -> PageRes
         port: None,
         customer: None,
     };
-    visitor
-        .change(
-            &SET_AUTHORITY,
-            (),
-            &AuthorityRequest {
-                authority: Some(authority),
-            },
-        )
-        .await?;
+    visitor.change(&SET_AUTHORITY, (), &AuthorityRequest { authority: Some(authority) }).await?;
     redirect(PATH)
 }

@@ -37,9 +37,7 @@ pub(super) fn provider_form() -> Markup {
             field("Provider", "provider").choice(providers),
             field("Token or key", "secret").input("password").required(),
             field("Key's name", "key_id").hint("For Route 53 and name servers."),
-            field("Name server", "server")
-                .placeholder("ns1.example.com")
-                .hint("Its key must use hmac-sha256."),
+            field("Name server", "server").placeholder("ns1.example.com").hint("Its key must use hmac-sha256."),
         ],
     )
 }
@@ -60,17 +58,11 @@ pub(super) async fn set(visitor: Visitor, (): (), form: ZoneForm) -> PageResult<
         "cloudflare" => DnsProvider::Cloudflare {},
         "hetzner" => DnsProvider::Hetzner {},
         "route53" => DnsProvider::Route53 { key_id },
-        _ => DnsProvider::Rfc2136 {
-            server: form.server.trim().to_owned(),
-            key_id,
-            algorithm: "hmac-sha256".to_owned(),
-        },
+        _ => {
+            DnsProvider::Rfc2136 { server: form.server.trim().to_owned(), key_id, algorithm: "hmac-sha256".to_owned() }
+        }
     };
-    let request = DnsZoneRequest {
-        provider,
-        secret: Secret::new(form.secret.trim().to_owned()),
-        endpoint: None,
-    };
+    let request = DnsZoneRequest { provider, secret: Secret::new(form.secret.trim().to_owned()), endpoint: None };
     visitor.change(&SET, parse(&form.zone)?, &request).await?;
     redirect(PATH)
 }

@@ -13,8 +13,8 @@ use crate::fields::{action, field, fields_form, optional, parse, table};
 use crate::labels::{Tone, capitalized, state, variant_label};
 use crate::page::{FormResponse, Page, form, page, redirect, sentence};
 use common::api::notifications::{
-    ADD, ChannelKind, ChannelScope, HEARTBEAT, HeartbeatRequest, LIST, MailServerRequest,
-    NewChannel, REMOVE, SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
+    ADD, ChannelKind, ChannelScope, HEARTBEAT, HeartbeatRequest, LIST, MailServerRequest, NewChannel, REMOVE,
+    SET_HEARTBEAT, SET_MAIL_SERVER, TEST,
 };
 use common::api::{NoQuery, workspaces};
 use common::id::ChannelId;
@@ -22,16 +22,7 @@ use common::rights::UserRole;
 use common::secret::Secret;
 
 const PATH: &str = "/admin/notifications";
-const KINDS: [&str; 8] = [
-    "email",
-    "slack",
-    "mattermost",
-    "discord",
-    "teams",
-    "telegram",
-    "ntfy",
-    "webhook",
-];
+const KINDS: [&str; 8] = ["email", "slack", "mattermost", "discord", "teams", "telegram", "ntfy", "webhook"];
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -49,10 +40,7 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
         visitor.get(&workspaces::LIST, (), &NoQuery {}),
     );
     let (rights, channels, workspaces) = (rights?, channels?, workspaces?);
-    let (is_admin, may_change) = (
-        rights.everywhere(UserRole::Admin),
-        rights.in_any_workspace(UserRole::Developer),
-    );
+    let (is_admin, may_change) = (rights.everywhere(UserRole::Admin), rights.in_any_workspace(UserRole::Developer));
     let rows = channels.iter().map(|one| html! {
         th scope="row" .value { (one.receiver) small { (capitalized(&variant_label(&one.kind))) } }
         td { @match (&one.user, &one.application, &one.workspace) {
@@ -69,29 +57,15 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     });
     let page = frame(&rights, PATH).live(
         "channels",
-        table(
-            &["Receiver", "About", "State", ""],
-            &rows.collect::<Vec<_>>(),
-            "Nobody is notified of problems yet.",
-        ),
+        table(&["Receiver", "About", "State", ""], &rows.collect::<Vec<_>>(), "Nobody is notified of problems yet."),
     );
     if !may_change {
         return Ok(page);
     }
     let cluster = is_admin.then(|| ("cluster".to_owned(), "The whole cluster".to_owned()));
-    let own = rights
-        .workspaces_with(UserRole::Developer, &workspaces)
-        .into_iter();
-    let own = own.map(|one| {
-        (
-            format!("workspace:{}", one.stub),
-            format!("Workspace {}", one.name),
-        )
-    });
-    let scopes = cluster
-        .into_iter()
-        .chain(own)
-        .chain([("user".to_owned(), "Everything that I may see".to_owned())]);
+    let own = rights.workspaces_with(UserRole::Developer, &workspaces).into_iter();
+    let own = own.map(|one| (format!("workspace:{}", one.stub), format!("Workspace {}", one.name)));
+    let scopes = cluster.into_iter().chain(own).chain([("user".to_owned(), "Everything that I may see".to_owned())]);
     let page = page.fixed(html! {
         h2 { "Add a channel" }
         (fields_form(PATH, "Add channel", &[
@@ -108,22 +82,28 @@ async fn show(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
 }
 
 fn with_cluster_settings(page: Page, monitor: Option<&str>) -> Page {
-    page
-        .fixed(html! {
-            h2 { "Mail server" }
-            (fields_form("/admin/mail-server", "Set mail server", &[
-                field("Server", "url").placeholder("smtp://mail.example.com:587").required(),
-                field("Sender", "from").placeholder("paasmaker@example.com").required(),
-                field("Username", "user"),
-                field("Password", "password").input("password"),
-            ]))
-            h2 { "Heartbeat" }
-        })
-        .live("heartbeat", html! { p .hint { @match monitor {
+    page.fixed(html! {
+        h2 { "Mail server" }
+        (fields_form("/admin/mail-server", "Set mail server", &[
+            field("Server", "url").placeholder("smtp://mail.example.com:587").required(),
+            field("Sender", "from").placeholder("paasmaker@example.com").required(),
+            field("Username", "user"),
+            field("Password", "password").input("password"),
+        ]))
+        h2 { "Heartbeat" }
+    })
+    .live(
+        "heartbeat",
+        html! { p .hint { @match monitor {
             Some(host) => { "The cluster calls " (host) " every minute while it works." },
             None => "A monitor that the cluster calls every minute notices when all machines are down.",
-        } } })
-        .fixed(fields_form("/admin/heartbeat", "Set heartbeat", &[field("Monitor's URL", "url").hint("Leave it empty to end the calls.")]))
+        } } },
+    )
+    .fixed(fields_form(
+        "/admin/heartbeat",
+        "Set heartbeat",
+        &[field("Monitor's URL", "url").hint("Leave it empty to end the calls.")],
+    ))
 }
 
 #[derive(Deserialize)]
@@ -140,17 +120,7 @@ async fn add(visitor: Visitor, (): (), form: ChannelForm) -> PageResult<FormResp
         None => ChannelScope::User,
     };
     let (kind, address) = (form.kind, Secret::new(form.address.trim().to_owned()));
-    visitor
-        .change(
-            &ADD,
-            (),
-            &NewChannel {
-                kind,
-                address,
-                scope,
-            },
-        )
-        .await?;
+    visitor.change(&ADD, (), &NewChannel { kind, address, scope }).await?;
     redirect(PATH)
 }
 
@@ -164,24 +134,14 @@ async fn remove(visitor: Visitor, channel: ChannelId, _: NoQuery) -> PageResult<
     redirect(PATH)
 }
 
-async fn set_mail_server(
-    visitor: Visitor,
-    (): (),
-    mut server: MailServerRequest,
-) -> PageResult<FormResponse> {
+async fn set_mail_server(visitor: Visitor, (): (), mut server: MailServerRequest) -> PageResult<FormResponse> {
     server.user = server.user.as_deref().and_then(optional);
-    server
-        .password
-        .take_if(|password| password.reveal().is_empty());
+    server.password.take_if(|password| password.reveal().is_empty());
     visitor.change(&SET_MAIL_SERVER, (), &server).await?;
     redirect(PATH)
 }
 
-async fn set_heartbeat(
-    visitor: Visitor,
-    (): (),
-    mut heartbeat: HeartbeatRequest,
-) -> PageResult<FormResponse> {
+async fn set_heartbeat(visitor: Visitor, (): (), mut heartbeat: HeartbeatRequest) -> PageResult<FormResponse> {
     heartbeat.url.take_if(|url| url.reveal().is_empty());
     visitor.change(&SET_HEARTBEAT, (), &heartbeat).await?;
     redirect(PATH)

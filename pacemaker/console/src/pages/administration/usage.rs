@@ -22,8 +22,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 async fn show(visitor: Visitor, (): (), query: UsageQuery) -> PageResult<Page> {
     let (rights, usage) = tokio::join!(visitor.rights(), visitor.get(&USAGE, (), &query));
     let usage = usage?;
-    let gibibyte_hours =
-        |kibibyte_minutes: u64| milli(kibibyte_minutes.saturating_mul(1000) / (60 << 20));
+    let gibibyte_hours = |kibibyte_minutes: u64| milli(kibibyte_minutes.saturating_mul(1000) / (60 << 20));
     let rows = usage.applications.iter().map(|one| {
         html! {
             th scope="row" { (one.name) small { (one.workspace) } }

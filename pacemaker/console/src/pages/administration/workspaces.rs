@@ -29,20 +29,11 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route(PATH, page(list).merge(form(create)))
         .route("/admin/workspaces/{workspace}", page(show))
         .route("/admin/workspaces/{workspace}/delete", form(delete))
-        .route(
-            "/admin/workspaces/{workspace}/variables",
-            form(set_variable),
-        )
+        .route("/admin/workspaces/{workspace}/variables", form(set_variable))
         .route("/admin/workspaces/{workspace}/undelete", form(undelete))
         .route("/admin/workspaces/{workspace}/limits", form(set_limits))
-        .route(
-            "/admin/workspaces/{workspace}/registries",
-            form(add_registry),
-        )
-        .route(
-            "/admin/workspaces/{workspace}/registries/{registry}/remove",
-            form(remove_registry),
-        )
+        .route("/admin/workspaces/{workspace}/registries", form(add_registry))
+        .route("/admin/workspaces/{workspace}/registries/{registry}/remove", form(remove_registry))
 }
 
 async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
@@ -56,21 +47,15 @@ async fn list(visitor: Visitor, (): (), _: NoQuery) -> PageResult<Page> {
     });
     let page = frame(&rights, PATH).live(
         "workspaces",
-        table(
-            &["Workspace", "Short name", ""],
-            &rows.collect::<Vec<_>>(),
-            "You have no workspace.",
-        ),
+        table(&["Workspace", "Short name", ""], &rows.collect::<Vec<_>>(), "You have no workspace."),
     );
-    Ok(
-        page.fixed(html! { @if rights.everywhere(UserRole::Operator) {
-            h2 { "New workspace" }
-            (fields_form(PATH, "Create", &[
-                field("Name", "name").placeholder("Production").required(),
-                field("Short name for hostnames", "stub").placeholder("live").required(),
-            ]))
-        } }),
-    )
+    Ok(page.fixed(html! { @if rights.everywhere(UserRole::Operator) {
+        h2 { "New workspace" }
+        (fields_form(PATH, "Create", &[
+            field("Name", "name").placeholder("Production").required(),
+            field("Short name for hostnames", "stub").placeholder("live").required(),
+        ]))
+    } }))
 }
 
 async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<Page> {
@@ -80,9 +65,7 @@ async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<P
         visitor.get(&registries::LIST, stub.clone(), &NoQuery {}),
     );
     let (rights, registries) = (rights?, registries?);
-    let workspace = all?
-        .into_iter()
-        .find(|one| one.stub == stub && rights.in_workspace(UserRole::Operator, &stub));
+    let workspace = all?.into_iter().find(|one| one.stub == stub && rights.in_workspace(UserRole::Operator, &stub));
     let workspace = workspace.ok_or_else(crate::api_calls::Refusal::no_such_page)?;
     let path = |rest: &str| format!("{PATH}/{stub}/{rest}");
     let registries = registries.iter().map(|one| html! {
@@ -90,16 +73,10 @@ async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<P
         td { (one.username.as_deref().unwrap_or("–")) }
         td .actions { (action(&path(&format!("registries/{}/remove", one.registry)), "Remove", &format!("Remove {}?", one.registry), &[])) }
     });
-    let WorkspaceLimits {
-        instances,
-        memory,
-        services,
-    } = workspace.limits;
+    let WorkspaceLimits { instances, memory, services } = workspace.limits;
     let [instances, services] =
         [instances, services].map(|limit| limit.map(|count| count.to_string()).unwrap_or_default());
-    let memory = memory
-        .map(|bytes| (bytes >> 20).to_string())
-        .unwrap_or_default();
+    let memory = memory.map(|bytes| (bytes >> 20).to_string()).unwrap_or_default();
     Ok(frame(&rights, PATH)
         .fixed(html! { h2 { "Variables of " (workspace.name) } p .hint { "Each of its applications gets them with its next release." } })
         .live("variables", variables(&workspace, &path("variables")))
@@ -129,20 +106,13 @@ async fn show(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult<P
 }
 
 fn variables(workspace: &Workspace, path: &str) -> Markup {
-    let plain = workspace
-        .variables
-        .iter()
-        .map(|(name, value)| (name, Some(value)));
+    let plain = workspace.variables.iter().map(|(name, value)| (name, Some(value)));
     let rows = plain.chain(workspace.secrets.iter().map(|name| (name, None))).map(|(name, value)| html! {
         th scope="row" { code { (name) } }
         td .value { @match value { Some(value) => code { (value) }, None => em { "secret" } } }
         td .actions { (action(path, "Remove", &format!("Remove {name}?"), &[("name", name.as_str()), ("secret", if value.is_none() { "yes" } else { "" })])) }
     });
-    table(
-        &["Variable", "Value", ""],
-        &rows.collect::<Vec<_>>(),
-        "No variables yet.",
-    )
+    table(&["Variable", "Value", ""], &rows.collect::<Vec<_>>(), "No variables yet.")
 }
 
 fn back(stub: &WorkspaceStub) -> PageResult<FormResponse> {
@@ -156,11 +126,8 @@ struct WorkspaceForm {
 }
 
 async fn create(visitor: Visitor, (): (), form: WorkspaceForm) -> PageResult<FormResponse> {
-    let request = CreateWorkspace {
-        name: form.name.trim().to_owned(),
-        stub: parse(&form.stub)?,
-        tags: BTreeMap::new(),
-    };
+    let request =
+        CreateWorkspace { name: form.name.trim().to_owned(), stub: parse(&form.stub)?, tags: BTreeMap::new() };
     visitor.change(&CREATE, (), &request).await?;
     redirect(PATH)
 }
@@ -170,15 +137,8 @@ async fn delete(visitor: Visitor, stub: WorkspaceStub, _: NoQuery) -> PageResult
     redirect(PATH)
 }
 
-async fn undelete(
-    visitor: Visitor,
-    stub: WorkspaceStub,
-    request: UndeleteRequest,
-) -> PageResult<FormResponse> {
-    redirect(format!(
-        "/jobs/{}",
-        visitor.change(&UNDELETE, stub, &request).await?.job
-    ))
+async fn undelete(visitor: Visitor, stub: WorkspaceStub, request: UndeleteRequest) -> PageResult<FormResponse> {
+    redirect(format!("/jobs/{}", visitor.change(&UNDELETE, stub, &request).await?.job))
 }
 
 #[derive(Deserialize)]
@@ -190,11 +150,7 @@ struct VariableForm {
     secret: String,
 }
 
-async fn set_variable(
-    visitor: Visitor,
-    stub: WorkspaceStub,
-    form: VariableForm,
-) -> PageResult<FormResponse> {
+async fn set_variable(visitor: Visitor, stub: WorkspaceStub, form: VariableForm) -> PageResult<FormResponse> {
     let (name, mut change) = (parse(&form.name)?, WorkspaceChange::default());
     if form.secret.is_empty() {
         change.variables.insert(name, form.value);
@@ -205,17 +161,8 @@ async fn set_variable(
     back(&stub)
 }
 
-async fn set_limits(
-    visitor: Visitor,
-    stub: WorkspaceStub,
-    form: BTreeMap<String, String>,
-) -> PageResult<FormResponse> {
-    let limit = |name: &str| {
-        form.get(name)
-            .and_then(|text| non_empty(text))
-            .map(parse::<u64>)
-            .transpose()
-    };
+async fn set_limits(visitor: Visitor, stub: WorkspaceStub, form: BTreeMap<String, String>) -> PageResult<FormResponse> {
+    let limit = |name: &str| form.get(name).and_then(|text| non_empty(text)).map(parse::<u64>).transpose();
     let limits = WorkspaceLimits {
         instances: limit("instances")?,
         memory: limit("memory")?.map(|mebibytes| mebibytes.saturating_mul(1 << 20)),
@@ -225,27 +172,15 @@ async fn set_limits(
     back(&stub)
 }
 
-async fn add_registry(
-    visitor: Visitor,
-    stub: WorkspaceStub,
-    mut registry: NewRegistry,
-) -> PageResult<FormResponse> {
+async fn add_registry(visitor: Visitor, stub: WorkspaceStub, mut registry: NewRegistry) -> PageResult<FormResponse> {
     registry.mirror = registry.mirror.as_deref().and_then(optional);
     registry.username = registry.username.as_deref().and_then(optional);
-    registry
-        .password
-        .take_if(|password| password.reveal().is_empty());
-    visitor
-        .change(&registries::ADD, stub.clone(), &registry)
-        .await?;
+    registry.password.take_if(|password| password.reveal().is_empty());
+    visitor.change(&registries::ADD, stub.clone(), &registry).await?;
     back(&stub)
 }
 
-async fn remove_registry(
-    visitor: Visitor,
-    names: (WorkspaceStub, String),
-    _: NoQuery,
-) -> PageResult<FormResponse> {
+async fn remove_registry(visitor: Visitor, names: (WorkspaceStub, String), _: NoQuery) -> PageResult<FormResponse> {
     let stub = names.0.clone();
     visitor.change(&registries::REMOVE, names, &()).await?;
     back(&stub)

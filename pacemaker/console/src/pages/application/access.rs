@@ -21,26 +21,15 @@ pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/access", page(show))
         .route("/apps/{application}/access/password", form(set_password))
-        .route(
-            "/apps/{application}/access/maintenance",
-            form(set_maintenance),
-        )
-        .route(
-            "/apps/{application}/access/error-page",
-            form(set_error_page),
-        )
+        .route("/apps/{application}/access/maintenance", form(set_maintenance))
+        .route("/apps/{application}/access/error-page", form(set_error_page))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (app, rules) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
-        visitor.get(&rules::VIEW, id, &NoQuery {}),
-    );
+    let (app, rules) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&rules::VIEW, id, &NoQuery {}),);
     let (app, rules) = (app?, rules?);
     if !app.may_change() {
-        return Ok(app
-            .page("/access")
-            .fixed(html! { p .empty { "Only developers can change the access." } }));
+        return Ok(app.page("/access").fixed(html! { p .empty { "Only developers can change the access." } }));
     }
     let [password, maintenance, error_page] =
         ["password", "maintenance", "error-page"].map(|path| app.path(&format!("/access/{path}")));
@@ -95,9 +84,7 @@ async fn set_password(
     id: ApplicationId,
     PasswordForm { user, password }: PasswordForm,
 ) -> PageResult<FormResponse> {
-    visitor
-        .change(&rules::CHANGE, id, &RuleChange::Password { user, password })
-        .await?;
+    visitor.change(&rules::CHANGE, id, &RuleChange::Password { user, password }).await?;
     back(id)
 }
 
@@ -109,11 +96,7 @@ struct MaintenanceForm {
     page: String,
 }
 
-async fn set_maintenance(
-    visitor: Visitor,
-    id: ApplicationId,
-    form: MaintenanceForm,
-) -> PageResult<FormResponse> {
+async fn set_maintenance(visitor: Visitor, id: ApplicationId, form: MaintenanceForm) -> PageResult<FormResponse> {
     let change = match form.end {
         Some(_) => RuleChange::MaintenanceOff {},
         None => RuleChange::MaintenanceOn {
@@ -133,15 +116,8 @@ struct ErrorPageForm {
     page: Option<String>,
 }
 
-async fn set_error_page(
-    visitor: Visitor,
-    id: ApplicationId,
-    form: ErrorPageForm,
-) -> PageResult<FormResponse> {
-    let change = RuleChange::ErrorPage {
-        statuses: parse_all(&form.statuses)?,
-        page: form.page,
-    };
+async fn set_error_page(visitor: Visitor, id: ApplicationId, form: ErrorPageForm) -> PageResult<FormResponse> {
+    let change = RuleChange::ErrorPage { statuses: parse_all(&form.statuses)?, page: form.page };
     visitor.change(&rules::CHANGE, id, &change).await?;
     back(id)
 }

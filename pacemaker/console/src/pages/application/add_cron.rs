@@ -20,13 +20,7 @@ use crate::page::{EMPTY, FormResponse, form, redirect};
 use crate::{Console, schedule};
 
 /// The schedules that the form suggests.
-const EXAMPLES: [&str; 5] = [
-    "*/10 * * * *",
-    "0 * * * *",
-    "30 3 * * *",
-    "0 9 * * MON-FRI",
-    "0 0 1 * *",
-];
+const EXAMPLES: [&str; 5] = ["*/10 * * * *", "0 * * * *", "30 3 * * *", "0 9 * * MON-FRI", "0 0 1 * *"];
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
@@ -88,10 +82,7 @@ async fn preview(visitor: Visitor, Query(form): Query<CronForm>) -> PageResult<S
         (Ok(parsed), Ok(zone)) => {
             let next = parsed.next_after(wall_clock(), &zone);
             let next = next.map(|next| format!("Next run: {}", zone.describe(next)));
-            let parts: Vec<String> = schedule::describe(&form.runspec)
-                .into_iter()
-                .chain(next)
-                .collect();
+            let parts: Vec<String> = schedule::describe(&form.runspec).into_iter().chain(next).collect();
             parts.join(". ")
         }
     })
@@ -113,11 +104,7 @@ async fn add(visitor: Visitor, id: ApplicationId, form: CronForm) -> PageResult<
     redirect(format!("/apps/{id}/crons"))
 }
 
-async fn remove(
-    visitor: Visitor,
-    id: ApplicationId,
-    cron: CronRequest,
-) -> PageResult<FormResponse> {
+async fn remove(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<FormResponse> {
     visitor.change(&REMOVE, id, &cron).await?;
     redirect(format!("/apps/{id}/crons"))
 }

@@ -23,16 +23,12 @@ fn standard_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
 /// The forms that add a service.
 pub(super) async fn forms(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Markup> {
     let all = ApplicationFilter::default();
-    let (offers, applications) = tokio::join!(
-        visitor.get(&offers::LIST, (), &NoQuery {}),
-        visitor.get(&LIST, (), &all),
-    );
+    let (offers, applications) =
+        tokio::join!(visitor.get(&offers::LIST, (), &NoQuery {}), visitor.get(&LIST, (), &all),);
     let (offers, applications) = (offers.unwrap_or_default(), applications?);
     let mut others = Vec::new();
     // Database servers that the cluster runs have no services to share.
-    let owners = applications
-        .iter()
-        .filter(|view| view.id != app.view.id && !view.name.contains('.'));
+    let owners = applications.iter().filter(|view| view.id != app.view.id && !view.name.contains('.'));
     for view in owners {
         if app.rights.in_application(UserRole::Developer, view) {
             let owned = view.services.iter().filter(|service| service.of.is_none());
@@ -88,34 +84,20 @@ fn service(name: &str) -> PageResult<ServiceName> {
 }
 
 /// Creates a service for the application.
-pub(super) async fn create(
-    visitor: Visitor,
-    id: ApplicationId,
-    new: NewService,
-) -> PageResult<FormResponse> {
+pub(super) async fn create(visitor: Visitor, id: ApplicationId, new: NewService) -> PageResult<FormResponse> {
     let plugin = PluginName::parse(new.plugin.trim());
-    let request = AttachRequest {
-        plugin: Some(plugin.map_err(|error| bad_request(error.to_string()))?),
-        of: None,
-    };
+    let request = AttachRequest { plugin: Some(plugin.map_err(|error| bad_request(error.to_string()))?), of: None };
     let names = (id, service(&new.name)?);
     redirect_to_job(&visitor.change(&ATTACH, names, &request).await?)
 }
 
 /// Adds a service of another application.
-pub(super) async fn share(
-    visitor: Visitor,
-    id: ApplicationId,
-    shared: SharedService,
-) -> PageResult<FormResponse> {
+pub(super) async fn share(visitor: Visitor, id: ApplicationId, shared: SharedService) -> PageResult<FormResponse> {
     let invalid = || bad_request("Choose a service from the list.");
     let (application, name) = shared.of.split_once('/').ok_or_else(invalid)?;
     let request = AttachRequest {
         plugin: None,
-        of: Some(Origin {
-            application: application.parse().map_err(|_| invalid())?,
-            service: service(name)?,
-        }),
+        of: Some(Origin { application: application.parse().map_err(|_| invalid())?, service: service(name)? }),
     };
     let names = (id, service(&shared.name)?);
     redirect_to_job(&visitor.change(&ATTACH, names, &request).await?)

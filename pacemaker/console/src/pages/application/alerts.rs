@@ -4,9 +4,7 @@ use super::job::failure_box;
 use crate::page::review::always_reviewed;
 use common::api::repositories::{FetchView, VIEW as REPOSITORY};
 use common::api::why::EXPLAIN;
-use common::api::{
-    ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery, WatchQuery, protection,
-};
+use common::api::{ApplicationView, InstanceTypeView, InstanceView, NoQuery, ReasonQuery, WatchQuery, protection};
 use common::forge::held::HoldCause;
 use common::instance::InstanceState;
 use common::job::Job;
@@ -75,14 +73,8 @@ async fn deploy_alert(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) ->
     let Some((job, failure)) = failed_deployment(&app.view, jobs) else {
         return EMPTY;
     };
-    let view = visitor
-        .watch(&common::api::jobs::VIEW, job.id, WatchQuery::at_once())
-        .await;
-    let findings = view
-        .ok()
-        .flatten()
-        .map(|view| view.story.findings)
-        .unwrap_or_default();
+    let view = visitor.watch(&common::api::jobs::VIEW, job.id, WatchQuery::at_once()).await;
+    let findings = view.ok().flatten().map(|view| view.story.findings).unwrap_or_default();
     let more = html! {
         a .button href={ "/jobs/" (job.id) } { "View deployment" }
         @if let Some(current) = app.view.current { button type="button" data-dismiss=(job.id) hidden { "Keep release " (current) " running" } }
@@ -114,9 +106,7 @@ fn unplaced(one: &InstanceTypeView) -> usize {
 /// The current problems, most direct cause first.
 fn causes(view: &ApplicationView) -> Vec<Markup> {
     let types = current(view).map_or(&[][..], |version| &version.instance_types);
-    let instances = types
-        .iter()
-        .flat_map(|one| one.instances.iter().map(move |it| (one, it)));
+    let instances = types.iter().flat_map(|one| one.instances.iter().map(move |it| (one, it)));
     let failed = instances.filter_map(|(one, it)| {
         let reason = fault(it)?;
         let restarts = usize::try_from(it.restarts).unwrap_or(usize::MAX);
@@ -127,8 +117,7 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
     });
     let unplaced = types.iter().filter_map(|one| {
         let lacking = unplaced(one);
-        (lacking > 0)
-            .then(|| html! { (one.name) ": no node yet for " (pluralize(lacking, "instance")) "." })
+        (lacking > 0).then(|| html! { (one.name) ": no node yet for " (pluralize(lacking, "instance")) "." })
     });
     let crons = view.failing_crons.iter().map(|cron| {
         let failures = usize::try_from(cron.failures).unwrap_or(usize::MAX);
@@ -148,11 +137,7 @@ fn causes(view: &ApplicationView) -> Vec<Markup> {
         Some(html! { "The data of " code { (service.name) } " is missing: " (sentence(reason)) })
     });
     let instances = failed.chain(unplaced);
-    missing
-        .chain(instances)
-        .chain(crons)
-        .chain(backups)
-        .collect()
+    missing.chain(instances).chain(crons).chain(backups).collect()
 }
 
 /// The problems of the current version. A rollback is offered only if its processes fail, because it cures nothing
@@ -163,30 +148,22 @@ async fn problems(visitor: &Visitor, app: &ApplicationPage) -> Markup {
     if view.current.is_none() || !matches!(tone, Tone::Bad | Tone::Odd) {
         return EMPTY;
     }
-    let query = ReasonQuery {
-        application: Some(view.id),
-        ..ReasonQuery::default()
-    };
+    let query = ReasonQuery { application: Some(view.id), ..ReasonQuery::default() };
     let causes = causes(view);
     // The explanation is long. It only adds something if the cause is unknown, or no node takes an instance.
-    let mut types = current(view)
-        .into_iter()
-        .flat_map(|one| &one.instance_types);
+    let mut types = current(view).into_iter().flat_map(|one| &one.instance_types);
     let explanation = if causes.is_empty() || types.any(|one| unplaced(one) > 0) {
         visitor.get(&EXPLAIN, (), &query).await.ok()
     } else {
         None
     };
-    let types = current(view)
-        .into_iter()
-        .flat_map(|one| &one.instance_types);
+    let types = current(view).into_iter().flat_map(|one| &one.instance_types);
     let instances = types.flat_map(|one| &one.instances);
     let crashed: Vec<_> = instances.filter(|one| has_crashed(one)).collect();
     let failure = crashed.iter().find_map(|one| one.failure.as_ref());
     let mut versions = view.versions.iter();
     let previous = versions.find(|one| Some(one.number) == view.previous && one.retreat.is_none());
-    let rollback =
-        previous.filter(|_| app.may_change() && !crashed.is_empty() && view.weight.is_none());
+    let rollback = previous.filter(|_| app.may_change() && !crashed.is_empty() && view.weight.is_none());
     html! {
         section .trouble {
             h2 { (view.name) ": " (label) }

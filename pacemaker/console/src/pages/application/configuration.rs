@@ -26,11 +26,7 @@ use crate::start_command::{stored_command, typed_command};
 
 /// The keys of a type that override its manifest, each with its label and hint.
 const TYPE_KEYS: [(&str, &str, &str); 11] = [
-    (
-        "command",
-        "Start command",
-        "It runs without a shell. Write $PORT for its port.",
-    ),
+    ("command", "Start command", "It runs without a shell. Write $PORT for its port."),
     ("port", "Port", "For a program that ignores $PORT."),
     ("health", "Health path", "Such as /healthz, or off."),
     ("start_timeout", "Start timeout", "Such as 2m."),
@@ -39,16 +35,8 @@ const TYPE_KEYS: [(&str, &str, &str); 11] = [
     ("limits.disk", "Disk limit", "Such as 2G."),
     ("scale.min", "Autoscaling: fewest instances", ""),
     ("scale.max", "Autoscaling: most instances", ""),
-    (
-        "sleep",
-        "Sleep after",
-        "The time without requests, such as 10m, or off.",
-    ),
-    (
-        "exclusive",
-        "Two releases at once",
-        "Never, if both would write to a database file.",
-    ),
+    ("sleep", "Sleep after", "The time without requests, such as 10m, or off."),
+    ("exclusive", "Two releases at once", "Never, if both would write to a database file."),
 ];
 
 /// A setting of the whole application. All but the first are on the page Access.
@@ -77,10 +65,7 @@ const SHARED: [SharedSetting; 5] = [
                     KeptPath::parse(&path, HOME)
                 }
             });
-            paths
-                .collect::<Result<_, _>>()
-                .map(|paths| document.keep = paths)
-                .map_err(invalid)
+            paths.collect::<Result<_, _>>().map(|paths| document.keep = paths).map_err(invalid)
         },
     },
     SharedSetting {
@@ -108,12 +93,7 @@ const SHARED: [SharedSetting; 5] = [
         name: "login",
         label: "Visitors must sign in with an account of this cluster",
         hint: "",
-        read: |document| {
-            document
-                .login
-                .filter(|is_on| *is_on)
-                .map_or_else(String::new, |_| "yes".to_owned())
-        },
+        read: |document| document.login.filter(|is_on| *is_on).map_or_else(String::new, |_| "yes".to_owned()),
         write: |document, text| {
             document.login = (!text.is_empty()).then_some(true);
             Ok(())
@@ -128,48 +108,28 @@ const INITIAL: &str = "initial";
 type Fields = BTreeMap<String, String>;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new().route(
-        "/apps/{application}/configuration",
-        page(show).merge(form(change)),
-    )
+    Router::new().route("/apps/{application}/configuration", page(show).merge(form(change)))
 }
 
-pub(super) async fn export(
-    visitor: &Visitor,
-    app: &ApplicationPage,
-) -> PageResult<ApplicationDocument> {
-    let filter = ApplicationFilter {
-        workspace: Some(app.view.workspace.clone()),
-        name: Some(app.view.name.clone()),
-    };
+pub(super) async fn export(visitor: &Visitor, app: &ApplicationPage) -> PageResult<ApplicationDocument> {
+    let filter = ApplicationFilter { workspace: Some(app.view.workspace.clone()), name: Some(app.view.name.clone()) };
     let document = visitor.get(&EXPORT, (), &filter).await?;
-    document
-        .applications
-        .into_values()
-        .next()
-        .ok_or_else(Refusal::no_such_page)
+    document.applications.into_values().next().ok_or_else(Refusal::no_such_page)
 }
 
 /// The types of the current release, or else of the newest.
 fn types(app: &ApplicationPage) -> impl Iterator<Item = &InstanceTypeName> {
     let version = current(&app.view).or_else(|| app.view.versions.first());
-    version
-        .into_iter()
-        .flat_map(|version| &version.instance_types)
-        .map(|one| &one.name)
+    version.into_iter().flat_map(|version| &version.instance_types).map(|one| &one.name)
 }
 
 /// The overrides and the shared settings, by the names of their fields.
 async fn read(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Fields> {
     let document = export(visitor, app).await?;
     let overrides = document.set.iter().flat_map(|(name, values)| {
-        values
-            .iter()
-            .map(move |(key, value)| (format!("{name}/{key}"), typed_command(value)))
+        values.iter().map(move |(key, value)| (format!("{name}/{key}"), typed_command(value)))
     });
-    let shared = SHARED
-        .iter()
-        .map(|setting| (setting.name.to_owned(), (setting.read)(&document)));
+    let shared = SHARED.iter().map(|setting| (setting.name.to_owned(), (setting.read)(&document)));
     Ok(overrides.chain(shared).collect())
 }
 
@@ -207,27 +167,16 @@ fn shared_card(title: &str, settings: &[SharedSetting], fields: &Fields) -> Mark
 pub(super) async fn access_form(visitor: &Visitor, app: &ApplicationPage) -> PageResult<Markup> {
     let mut fields = read(visitor, app).await?;
     fields.retain(|name, _| SHARED[1..].iter().any(|setting| setting.name == name));
-    Ok(reviewed_form(
-        app,
-        &fields,
-        &shared_card("Who gets in", &SHARED[1..], &fields),
-    ))
+    Ok(reviewed_form(app, &fields, &shared_card("Who gets in", &SHARED[1..], &fields)))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, id).await?;
-    let (mut fields, values) = (
-        read(&visitor, &app).await?,
-        visitor.get(&VALUES, id, &NoQuery {}).await?,
-    );
+    let (mut fields, values) = (read(&visitor, &app).await?, visitor.get(&VALUES, id, &NoQuery {}).await?);
     fields.retain(|name, _| SHARED[1..].iter().all(|setting| setting.name != name));
     let type_field = |of: &InstanceTypeName, (key, label, hint): (&str, &str, &str)| {
         let name = format!("{of}/{key}");
-        let usual = if fields.contains_key(&name) {
-            None
-        } else {
-            values.get(of).and_then(|all| all.get(key))
-        };
+        let usual = if fields.contains_key(&name) { None } else { values.get(of).and_then(|all| all.get(key)) };
         let usual = usual.map(|value| typed_command(value));
         let own = field(label, &name).value(text(&fields, &name)).hint(hint);
         html! {
@@ -244,9 +193,7 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         @for name in types(&app) { section .card { h2 { (name) } div .fields .across { @for key in TYPE_KEYS { (type_field(name, key)) } } } }
         (shared_card("Files", &SHARED[..1], &fields))
     };
-    Ok(app
-        .page("/configuration")
-        .fixed(reviewed_form(&app, &fields, &content)))
+    Ok(app.page("/configuration").fixed(reviewed_form(&app, &fields, &content)))
 }
 
 async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResult<FormResponse> {
@@ -254,9 +201,7 @@ async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResu
     let mut document = export(&visitor, &app).await?;
     let initial: Fields = serde_json::from_str(text(&fields, INITIAL)).map_err(invalid)?;
     // Browsers send other line endings than they got.
-    let edited = |name: &str| {
-        Some(text(&fields, name)).filter(|typed| !typed.lines().eq(text(&initial, name).lines()))
-    };
+    let edited = |name: &str| Some(text(&fields, name)).filter(|typed| !typed.lines().eq(text(&initial, name).lines()));
     for (name, (key, ..)) in types(&app).flat_map(|name| TYPE_KEYS.map(|key| (name, key))) {
         let values = document.set.entry(name.clone()).or_default();
         match edited(&format!("{name}/{key}")).map(optional) {
@@ -273,9 +218,7 @@ async fn change(visitor: Visitor, id: ApplicationId, fields: Fields) -> PageResu
     }
     let request = ApplyRequest {
         workspace: app.view.workspace.clone(),
-        document: Document {
-            applications: BTreeMap::from([(parse(&app.view.name)?, document)]),
-        },
+        document: Document { applications: BTreeMap::from([(parse(&app.view.name)?, document)]) },
         prune: true,
     };
     match visitor.change(&APPLY, (), &request).await?.jobs.first() {

@@ -4,9 +4,7 @@ use crate::fields::empty_state;
 use std::sync::Arc;
 
 use axum::Router;
-use common::api::crons::{
-    LIST, RESUME, RUN, RUN_LOG, RUNS, RunFilter, RunLogQuery, START, SUSPEND,
-};
+use common::api::crons::{LIST, RESUME, RUN, RUN_LOG, RUNS, RunFilter, RunLogQuery, START, SUSPEND};
 use common::api::{CronRequest, CronRunState, CronRunView, CronView, NoQuery};
 use common::id::{ApplicationId, RunId};
 use maud::{Markup, html};
@@ -31,10 +29,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, query: RunFilter) -> PageResult<Page> {
-    let filter = RunFilter {
-        limit: Some(RUNS_SHOWN),
-        ..query
-    };
+    let filter = RunFilter { limit: Some(RUNS_SHOWN), ..query };
     let (app, crons, runs) = tokio::join!(
         ApplicationPage::of(&visitor, id),
         visitor.get(&LIST, id, &NoQuery {}),
@@ -120,11 +115,7 @@ fn run_state(run: &CronRunView) -> Markup {
     }
 }
 
-async fn show_run(
-    visitor: Visitor,
-    (id, number): (ApplicationId, RunId),
-    _: NoQuery,
-) -> PageResult<Page> {
+async fn show_run(visitor: Visitor, (id, number): (ApplicationId, RunId), _: NoQuery) -> PageResult<Page> {
     let log_query = RunLogQuery::default();
     let (app, run, log) = tokio::join!(
         ApplicationPage::of(&visitor, id),
@@ -167,20 +158,12 @@ async fn run(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResu
     redirect(format!("/apps/{id}/runs/{}", run.id))
 }
 
-async fn suspend(
-    visitor: Visitor,
-    id: ApplicationId,
-    cron: CronRequest,
-) -> PageResult<FormResponse> {
+async fn suspend(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<FormResponse> {
     visitor.change(&SUSPEND, id, &cron).await?;
     redirect(format!("/apps/{id}/crons"))
 }
 
-async fn resume(
-    visitor: Visitor,
-    id: ApplicationId,
-    cron: CronRequest,
-) -> PageResult<FormResponse> {
+async fn resume(visitor: Visitor, id: ApplicationId, cron: CronRequest) -> PageResult<FormResponse> {
     visitor.change(&RESUME, id, &cron).await?;
     redirect(format!("/apps/{id}/crons"))
 }

@@ -22,21 +22,11 @@ use crate::labels::{Tone, state, time};
 use crate::page::{Page, confirmation, page, sentence};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new().route(
-        "/apps/{application}/services/{service}/data",
-        page(show).merge(post(run)),
-    )
+    Router::new().route("/apps/{application}/services/{service}/data", page(show).merge(post(run)))
 }
 
-async fn show(
-    visitor: Visitor,
-    names: (ApplicationId, ServiceName),
-    _: NoQuery,
-) -> PageResult<Page> {
-    let (app, service) = (
-        ApplicationPage::of(&visitor, names.0).await?,
-        names.1.clone(),
-    );
+async fn show(visitor: Visitor, names: (ApplicationId, ServiceName), _: NoQuery) -> PageResult<Page> {
+    let (app, service) = (ApplicationPage::of(&visitor, names.0).await?, names.1.clone());
     let page = app.page("/data").with_manual("data/backups.md#restores");
     if !app.may_change() {
         return Ok(page.fixed(html! { p .empty { "Only developers can replace data." } }));
@@ -44,9 +34,7 @@ async fn show(
     // Only a managed PostgreSQL has an archive.
     let archive = visitor.get(&ARCHIVE, names, &NoQuery {}).await.ok();
     let form = |task: &str, button: &str, input: crate::fields::Field<'_>| {
-        let question = format!(
-            "Change the data of {service}? What is replaced is kept as a backup for a week."
-        );
+        let question = format!("Change the data of {service}? What is replaced is kept as a backup for a week.");
         command_form(
             &app.path(&format!("/services/{service}/data")),
             &html! {
@@ -75,12 +63,8 @@ async fn show(
         }
         @if let Some(reason) = &archive.unavailable { p .note { (sentence(reason)) } }
     };
-    let time = field("Time", "to")
-        .input("datetime-local")
-        .hint("In the time zone of this device.");
-    Ok(page
-        .live("windows", windows)
-        .fixed(form("recover", "Restore this moment", time)))
+    let time = field("Time", "to").input("datetime-local").hint("In the time zone of this device.");
+    Ok(page.live("windows", windows).fixed(form("recover", "Restore this moment", time)))
 }
 
 #[derive(Deserialize)]
@@ -101,20 +85,12 @@ async fn run(
     let step = match form {
         DataForm::Import => Step::new(&["service", "import"]),
         DataForm::Restore => Step::new(&["service", "restore", "--yes", "--file=-"]),
-        DataForm::Recover { to } => {
-            Step::new(&["service", "restore", "--yes", &format!("--to={to}")])
-        }
+        DataForm::Recover { to } => Step::new(&["service", "restore", "--yes", &format!("--to={to}")]),
     };
-    let step = step
-        .option("workspace", app.view.workspace.as_str())
-        .operands(&[&app.view.name, service.as_str()]);
+    let step = step.option("workspace", app.view.workspace.as_str()).operands(&[&app.view.name, service.as_str()]);
     let runner = visitor.clone();
     Ok(respond(&visitor, async move {
-        runner
-            .ask_pm::<serde_json::Value>(step.reading(file))
-            .await?;
-        Ok(Outcome::Show(
-            html! { p { (state(Tone::Good, "Done")) " " a href=(app.path("/data")) { "Back to Data" } } },
-        ))
+        runner.ask_pm::<serde_json::Value>(step.reading(file)).await?;
+        Ok(Outcome::Show(html! { p { (state(Tone::Good, "Done")) " " a href=(app.path("/data")) { "Back to Data" } } }))
     }))
 }

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use common::api::applications::{ACT_ON_VERSION, REBUILD, RebuildRequest};
 use common::api::rules::{SET_WEIGHT, Weight};
-use common::api::{
-    JobFilter, NoQuery, VersionAction, VersionState, VersionView, jobs, repositories,
-};
+use common::api::{JobFilter, NoQuery, VersionAction, VersionState, VersionView, jobs, repositories};
 use common::id::{ApplicationId, VersionNumber};
 use common::job::{Job, JobState};
 use common::time::Timestamp;
@@ -40,30 +38,15 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let filter = JobFilter::newest(id, JOBS_SHOWN);
-    let (app, jobs) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
-        visitor.get(&jobs::LIST, (), &filter)
-    );
+    let (app, jobs) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&jobs::LIST, (), &filter));
     let (app, jobs) = (app?, jobs?);
     let releases = &app.view.versions;
-    let others = jobs
-        .iter()
-        .filter(|job| !releases.iter().any(|release| has_made(job, release)));
+    let others = jobs.iter().filter(|job| !releases.iter().any(|release| has_made(job, release)));
     let others = others.map(|job| {
         let text = html! { a .row href={ "/jobs/" (job.id) } { (title(job, Some(&app.view))) } };
-        (
-            job.created,
-            entry(
-                &job_state(job),
-                &text,
-                (job.created, job.by.as_deref()),
-                &EMPTY,
-            ),
-        )
+        (job.created, entry(&job_state(job), &text, (job.created, job.by.as_deref()), &EMPTY))
     });
-    let rows = releases
-        .iter()
-        .map(|release| (release.created, release_entry(&app, release, &jobs)));
+    let rows = releases.iter().map(|release| (release.created, release_entry(&app, release, &jobs)));
     let mut rows: Vec<_> = rows.chain(others).collect();
     rows.sort_by_key(|(at, _)| Reverse(*at));
     Ok(app.page("/deployments").live("deployments", html! {
@@ -78,12 +61,7 @@ fn has_made(job: &Job, release: &VersionView) -> bool {
     job.version == release.id && job.created == release.created
 }
 
-fn entry(
-    status: &Markup,
-    text: &Markup,
-    (at, by): (Timestamp, Option<&str>),
-    actions: &Markup,
-) -> Markup {
+fn entry(status: &Markup, text: &Markup, (at, by): (Timestamp, Option<&str>), actions: &Markup) -> Markup {
     html! {
         li {
             div .status { (status) }
@@ -97,15 +75,8 @@ fn entry(
 /// The entry of a release in a list.
 pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: &[Job]) -> Markup {
     let job = jobs.iter().find(|job| has_made(job, release));
-    let share = app
-        .view
-        .weight
-        .filter(|weight| weight.version == release.number);
-    let untried = if release.is_untried {
-        job.map(|job| job.state)
-    } else {
-        None
-    };
+    let share = app.view.weight.filter(|weight| weight.version == release.number);
+    let untried = if release.is_untried { job.map(|job| job.state) } else { None };
     let (tone, label) = match (share, untried) {
         _ if release.is_current => (Tone::Good, "Current".to_owned()),
         (Some(share), _) => (Tone::Good, format!("{} % of visitors", share.percent)),
@@ -135,19 +106,9 @@ pub(super) fn release_entry(app: &ApplicationPage, release: &VersionView, jobs: 
             }
         }
     };
-    let can_run = untried.is_none_or(|state| state == JobState::Succeeded)
-        && release.state != VersionState::New;
-    let actions = if app.may_change() && can_run && !release.is_current {
-        actions(app, release)
-    } else {
-        EMPTY
-    };
-    entry(
-        &state(tone, &label),
-        &text,
-        (release.created, release.by.as_deref()),
-        &menu(&name.to_lowercase(), &actions),
-    )
+    let can_run = untried.is_none_or(|state| state == JobState::Succeeded) && release.state != VersionState::New;
+    let actions = if app.may_change() && can_run && !release.is_current { actions(app, release) } else { EMPTY };
+    entry(&state(tone, &label), &text, (release.created, release.by.as_deref()), &menu(&name.to_lowercase(), &actions))
 }
 
 /// The actions on a release that is not current.
@@ -156,11 +117,7 @@ fn actions(app: &ApplicationPage, release: &VersionView) -> Markup {
     let path = |action: VersionAction| app.path(&format!("/versions/{number}/{action}"));
     // A rollback runs no release commands, but can only return to the previous release.
     let is_previous = view.previous == Some(release.number) && view.weight.is_none();
-    let switch = if is_previous {
-        app.path("/rollback")
-    } else {
-        path(VersionAction::Promote)
-    };
+    let switch = if is_previous { app.path("/rollback") } else { path(VersionAction::Promote) };
     html! {
         @let verb = if release.is_untried { "Switch" } else { "Roll back" };
         (reviewed_action(&switch, &format!("{verb} to this"), &format!("{verb} to release {number} and its settings?"), &[]))
@@ -181,14 +138,10 @@ fn actions(app: &ApplicationPage, release: &VersionView) -> Markup {
 
 /// The forms that make a release from new code, or from a new build.
 async fn show_forms(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (app, repository) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
-        visitor.get(&repositories::VIEW, id, &NoQuery {})
-    );
+    let (app, repository) =
+        tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&repositories::VIEW, id, &NoQuery {}));
     let app = app?;
-    let page = app
-        .titled_page("/deployments", "Deploy")
-        .with_manual("start/console.md#changing-an-application");
+    let page = app.titled_page("/deployments", "Deploy").with_manual("start/console.md#changing-an-application");
     if !app.may_change() {
         return Ok(page.fixed(html! { p .empty { "Only developers can deploy." } }));
     }
@@ -224,18 +177,10 @@ async fn act(
     redirect_to_job(&visitor.change(&ACT_ON_VERSION, names, &()).await?)
 }
 
-async fn rebuild(
-    visitor: Visitor,
-    id: ApplicationId,
-    request: RebuildRequest,
-) -> PageResult<FormResponse> {
+async fn rebuild(visitor: Visitor, id: ApplicationId, request: RebuildRequest) -> PageResult<FormResponse> {
     redirect_to_job(&visitor.change(&REBUILD, id, &request).await?)
 }
 
-async fn set_weight(
-    visitor: Visitor,
-    id: ApplicationId,
-    weight: Weight,
-) -> PageResult<FormResponse> {
+async fn set_weight(visitor: Visitor, id: ApplicationId, weight: Weight) -> PageResult<FormResponse> {
     redirect_to_job(&visitor.change(&SET_WEIGHT, id, &weight).await?)
 }

@@ -28,10 +28,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (app, domains) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
-        visitor.get(&LIST, id, &NoQuery {})
-    );
+    let (app, domains) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&LIST, id, &NoQuery {}));
     let (app, domains) = (app?, domains?);
     let page = app.page("/domains").live(
         "domains",
@@ -107,10 +104,7 @@ impl DomainForm {
         hostname::read(&self.domain).ok_or_else(|| {
             Refusal::invalid(
                 "This is not a hostname.",
-                format!(
-                    "`{}` is not a hostname like example.com or *.example.com.",
-                    self.domain
-                ),
+                format!("`{}` is not a hostname like example.com or *.example.com.", self.domain),
             )
         })
     }
@@ -123,10 +117,8 @@ async fn to_all(Path(id): Path<ApplicationId>) -> Redirect {
 
 async fn add(visitor: Visitor, id: ApplicationId, form: DomainForm) -> PageResult<FormResponse> {
     let domain = form.pattern()?;
-    let request = AddDomain {
-        redirect_to: non_empty(&form.redirect_to).map(parse).transpose()?,
-        ..AddDomain::default()
-    };
+    let request =
+        AddDomain { redirect_to: non_empty(&form.redirect_to).map(parse).transpose()?, ..AddDomain::default() };
     visitor.change(&ADD, (id, domain), &request).await?;
     check(visitor, id, form).await
 }

@@ -35,15 +35,8 @@ pub(super) async fn download_backup(
     let chunks = body.into_data_stream().map_err(io::Error::other).boxed();
     let view = ApplicationPage::of(&visitor, names.0).await?.view;
     let service = view.services.iter().find(|service| service.name == names.1);
-    let backup = service.and_then(|service| {
-        service
-            .backups
-            .iter()
-            .find(|backup| backup.number == names.2)
-    });
-    let day = backup
-        .map(|backup| common::recipe::day(backup.data_time()))
-        .unwrap_or_default();
+    let backup = service.and_then(|service| service.backups.iter().find(|backup| backup.number == names.2));
+    let day = backup.map(|backup| common::recipe::day(backup.data_time())).unwrap_or_default();
     let kind = service.and_then(|service| database(service.kind.as_ref()?.as_str()));
     let end = kind.map_or("tar", |database| database.extension.trim_end_matches(".gz"));
     attachment(&format!("{}-{}-{day}.{end}.gz", view.name, names.1), chunks).await
@@ -54,32 +47,19 @@ pub(super) async fn attachment(name: &str, chunks: ByteStream) -> PageResult<Res
     let encoded: String = name
         .bytes()
         .map(|byte| match byte {
-            b'.' | b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => {
-                char::from(byte).to_string()
-            }
+            b'.' | b'-' | b'_' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
             _ => format!("%{byte:02X}"),
         })
         .collect();
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (
-            CONTENT_DISPOSITION,
-            format!("attachment; filename*=UTF-8''{encoded}"),
-        ),
+        (CONTENT_DISPOSITION, format!("attachment; filename*=UTF-8''{encoded}")),
     ];
-    Ok((
-        headers,
-        Body::from_stream(await_first_chunk(chunks).await?.fuse()),
-    )
-        .into_response())
+    Ok((headers, Body::from_stream(await_first_chunk(chunks).await?.fuse())).into_response())
 }
 
 /// The name and contents of the file. A pacemaker exports what the service's client cannot read.
-async fn export(
-    visitor: &Visitor,
-    id: ApplicationId,
-    service: &ServiceName,
-) -> PageResult<(String, ByteStream)> {
+async fn export(visitor: &Visitor, id: ApplicationId, service: &ServiceName) -> PageResult<(String, ByteStream)> {
     let view = ApplicationPage::of(visitor, id).await?.view;
     let found = view.services.iter().find(|one| one.name == *service);
     let kind = found.and_then(|service| service.kind.as_ref());
@@ -113,9 +93,7 @@ async fn await_first_chunk(mut chunks: ByteStream) -> PageResult<ByteStream> {
 /// The request for a task of a service's client.
 pub(super) fn client_request(task: &str, service: &str) -> RunRequest {
     RunRequest {
-        command: [PM, "service", "client", task, service]
-            .map(str::to_owned)
-            .to_vec(),
+        command: [PM, "service", "client", task, service].map(str::to_owned).to_vec(),
         instance_type: None,
         release: None,
         instance: None,
@@ -133,7 +111,5 @@ pub(super) async fn run_client(
     input: &str,
 ) -> PageResult<FrameStream> {
     let request = client_request(task, service.as_str());
-    visitor
-        .run_in(*id, &request, input_frames(bytes_of(input.to_owned())))
-        .await
+    visitor.run_in(*id, &request, input_frames(bytes_of(input.to_owned()))).await
 }

@@ -22,10 +22,7 @@ use crate::labels::time;
 use crate::page::{Page, page, read_form};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
-    Router::new().route(
-        "/apps/{application}/services/{service}/files",
-        page(list).merge(post(download)),
-    )
+    Router::new().route("/apps/{application}/services/{service}/files", page(list).merge(post(download)))
 }
 
 /// A path below the directory.
@@ -35,37 +32,30 @@ struct Location {
     path: String,
 }
 
-async fn list(
-    visitor: Visitor,
-    names: (ApplicationId, ServiceName),
-    Location { path }: Location,
-) -> PageResult<Page> {
+async fn list(visitor: Visitor, names: (ApplicationId, ServiceName), Location { path }: Location) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, names.0).await?;
     let listed = collect(run_client(&visitor, &names, "list", &path).await?).await?;
     let entries: Vec<FolderEntry> =
         serde_json::from_slice(&listed).map_err(|error| Refusal::command_failed(&error.into()))?;
     let base = app.path(&format!("/services/{}/files", names.1));
-    let link = |path: &str| {
-        format!(
-            "{base}?{}",
-            serde_urlencoded::to_string([("path", path)]).unwrap_or_default()
-        )
-    };
-    let rows = entries.iter().map(|entry| html! {
-        @if entry.is_file {
-            th scope="row" .value { (entry.name) }
-            td { (ByteSize(entry.size)) }
-        } @else {
-            th scope="row" .value { a href=(link(&format!("{path}{}/", entry.name))) { (entry.name) "/" } }
-            td {}
-        }
-        td { (time(entry.modified)) }
-        td .actions { @if entry.is_file {
-            form method="post" action=(base) data-stays {
-                input type="hidden" name="path" value={ (path) (entry.name) };
-                button .quiet { "Download" }
+    let link = |path: &str| format!("{base}?{}", serde_urlencoded::to_string([("path", path)]).unwrap_or_default());
+    let rows = entries.iter().map(|entry| {
+        html! {
+            @if entry.is_file {
+                th scope="row" .value { (entry.name) }
+                td { (ByteSize(entry.size)) }
+            } @else {
+                th scope="row" .value { a href=(link(&format!("{path}{}/", entry.name))) { (entry.name) "/" } }
+                td {}
             }
-        } }
+            td { (time(entry.modified)) }
+            td .actions { @if entry.is_file {
+                form method="post" action=(base) data-stays {
+                    input type="hidden" name="path" value={ (path) (entry.name) };
+                    button .quiet { "Download" }
+                }
+            } }
+        }
     });
     let parents = path.match_indices('/').map(|(end, _)| &path[..=end]);
     Ok(app.page("/data").shown_once().with_manual("data/kept-files.md").fixed(html! {

@@ -25,27 +25,16 @@ use crate::pages::jobs::{first_output, job_state, phases, title};
 use crate::pages::new_application::plan;
 
 /// The ends of the names of the settings that make up a recipe's first account, with their labels.
-const ACCOUNT: [(&str, &str); 3] = [
-    ("_USER", "User"),
-    ("_EMAIL", "Email"),
-    ("_PASSWORD", "Password"),
-];
+const ACCOUNT: [(&str, &str); 3] = [("_USER", "User"), ("_EMAIL", "Email"), ("_PASSWORD", "Password")];
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new().route("/jobs/{job}", page(show))
 }
 
 async fn show(visitor: Visitor, id: JobId, _: NoQuery) -> PageResult<Page> {
-    let view = visitor
-        .watch(&jobs::VIEW, id, WatchQuery::at_once())
-        .await?;
-    let view = view.ok_or_else(|| {
-        Refusal::new(
-            StatusCode::NOT_FOUND,
-            "Job not found.",
-            "Only the most recent jobs are kept.",
-        )
-    })?;
+    let view = visitor.watch(&jobs::VIEW, id, WatchQuery::at_once()).await?;
+    let view = view
+        .ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, "Job not found.", "Only the most recent jobs are kept."))?;
     let (job, story) = (&view.job, &view.story);
     // A deletion outlives its application.
     let app = ApplicationPage::of(&visitor, job.application).await.ok();
@@ -102,16 +91,9 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Mar
     let filter = JobFilter::newest(job.application, 2);
     let recent = visitor.get(&jobs::LIST, (), &filter).await;
     let recent = recent.unwrap_or_default();
-    let is_switch = matches!(
-        job.kind,
-        JobKind::Deploy | JobKind::Promote | JobKind::Rollback | JobKind::Start
-    );
+    let is_switch = matches!(job.kind, JobKind::Deploy | JobKind::Promote | JobKind::Rollback | JobKind::Start);
     let is_live = is_switch && job.state == JobState::Succeeded;
-    let account = if is_live && view.story.first_steps.is_some() {
-        account(visitor, app).await
-    } else {
-        EMPTY
-    };
+    let account = if is_live && view.story.first_steps.is_some() { account(visitor, app).await } else { EMPTY };
     html! {
         @if let Some(later) = recent.first().filter(|newest| newest.id > job.id) {
             p .hint { "Later: " a href={ "/jobs/" (later.id) } { (title(later, Some(&app.view))) } " " (job_state(later)) }
@@ -142,11 +124,12 @@ async fn result(visitor: &Visitor, app: &ApplicationPage, view: &JobView) -> Mar
 fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Markup {
     let (view, number) = (&app.view, earlier.version_number);
     let has_failed = earlier.kind == JobKind::Deploy && earlier.state == JobState::Failed;
-    let is_built = view.versions.iter().any(|release| {
-        release.id == earlier.version && release.is_untried && release.state != VersionState::New
-    });
-    let is_changed = current(view)
-        .is_some_and(|release| release.number > number && !release.changed_variables.is_empty());
+    let is_built = view
+        .versions
+        .iter()
+        .any(|release| release.id == earlier.version && release.is_untried && release.state != VersionState::New);
+    let is_changed =
+        current(view).is_some_and(|release| release.number > number && !release.changed_variables.is_empty());
     // A safe update would be repeated without its backup.
     html! { @if has_failed && is_built && is_changed && !earlier.is_safe_update() && app.may_change() {
         form .note .actions method="post" action=(app.path(&format!("/versions/{number}/promote"))) {
@@ -158,10 +141,7 @@ fn retry_offer(app: &ApplicationPage, earlier: &Job) -> Markup {
 
 /// The rows with the answers that a recipe has made its first account from.
 async fn account(visitor: &Visitor, app: &ApplicationPage) -> Markup {
-    let settings = visitor
-        .get(&LIST, app.view.id, &SettingFilter::default())
-        .await
-        .unwrap_or_default();
+    let settings = visitor.get(&LIST, app.view.id, &SettingFilter::default()).await.unwrap_or_default();
     html! {
         @for (end, label) in ACCOUNT {
             @for setting in settings.iter().filter(|setting| setting.name.as_str().ends_with(end)) {
@@ -178,11 +158,7 @@ fn remedy(app: &ApplicationPage, job: &Job, output: &str) -> Option<(String, Vec
         return None;
     }
     let services: Vec<_> = app.view.used_services().map(|(plugin, _)| plugin).collect();
-    let failed = Failed {
-        application: &app.view.name,
-        services: &services,
-        output,
-    };
+    let failed = Failed { application: &app.view.name, services: &services, output };
     Some((diagnose(&failed)?, variables_to_set(output)))
 }
 
@@ -197,16 +173,12 @@ pub(super) fn failure_box(
     let (remedy, missing) = remedy(app, job, &failure.output_tail).unwrap_or_default();
     // `pm` stores the same remedy with the job, but its command may name the workspace.
     let reason = remedy.split("`pm ").next().unwrap_or_default();
-    let notices = findings.iter().filter(|item| {
-        item.kind == PlanItemKind::Notice && (reason.is_empty() || !item.text.starts_with(reason))
-    });
+    let notices = findings
+        .iter()
+        .filter(|item| item.kind == PlanItemKind::Notice && (reason.is_empty() || !item.text.starts_with(reason)));
     let texts = findings.iter().map(|item| &item.text);
-    let mut texts = std::iter::once(&remedy)
-        .chain(texts)
-        .chain([&failure.message]);
-    let fix = texts
-        .find_map(|text| control_in(text))
-        .map(|(label, path)| (format!("Open {label}"), path));
+    let mut texts = std::iter::once(&remedy).chain(texts).chain([&failure.message]);
+    let fix = texts.find_map(|text| control_in(text)).map(|(label, path)| (format!("Open {label}"), path));
     let (label, path) = fix.unwrap_or_else(|| {
         let (label, path) = usual_fix(app, job, failure);
         (label.to_owned(), path.to_owned())
@@ -243,16 +215,8 @@ pub(super) fn headline(job: &Job, failure: &JobFailure) -> String {
 }
 
 /// The control that most often fixes a failure without advice: the one for what this job has changed.
-fn usual_fix(
-    app: &ApplicationPage,
-    job: &Job,
-    failure: &JobFailure,
-) -> (&'static str, &'static str) {
-    let release = app
-        .view
-        .versions
-        .iter()
-        .find(|release| release.id == job.version);
+fn usual_fix(app: &ApplicationPage, job: &Job, failure: &JobFailure) -> (&'static str, &'static str) {
+    let release = app.view.versions.iter().find(|release| release.id == job.version);
     let change = release.and_then(|release| release.change.as_deref());
     match failure.step {
         _ if job.kind.is_about_data() => ("Open Data", "/data"),
@@ -261,9 +225,7 @@ fn usual_fix(
             ("Edit the variables", "/variables")
         }
         StepName::Services | StepName::BackUp | StepName::Restore => ("Open Data", "/data"),
-        _ if change.is_some()
-            || ["launch_failed", "not_listening", "unhealthy"].contains(&failure.code.as_str()) =>
-        {
+        _ if change.is_some() || ["launch_failed", "not_listening", "unhealthy"].contains(&failure.code.as_str()) => {
             ("Edit the settings", "/configuration")
         }
         _ => ("Deploy a fix", "/deploy"),

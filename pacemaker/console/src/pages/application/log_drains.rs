@@ -16,26 +16,16 @@ use crate::page::{FormResponse, Page, form, page, redirect};
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route(
-            "/apps/{application}/log-drains",
-            page(show).merge(form(add_drain)),
-        )
-        .route(
-            "/apps/{application}/log-drains/{drain}/remove",
-            form(remove_drain),
-        )
+        .route("/apps/{application}/log-drains", page(show).merge(form(add_drain)))
+        .route("/apps/{application}/log-drains/{drain}/remove", form(remove_drain))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (app, drains) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
-        visitor.get(&log_drains::LIST, id, &NoQuery {})
-    );
+    let (app, drains) =
+        tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&log_drains::LIST, id, &NoQuery {}));
     let (app, drains) = (app?, drains?);
     if !app.may_change() {
-        return Ok(app
-            .page("/log-drains")
-            .fixed(html! { p .empty { "Only developers can change the log drains." } }));
+        return Ok(app.page("/log-drains").fixed(html! { p .empty { "Only developers can change the log drains." } }));
     }
     let path = app.path("/log-drains");
     let rows = drains.iter().map(|drain| html! {
@@ -43,14 +33,10 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
         td .actions { (action(&format!("{path}/{}/remove", drain.id), "Remove", &format!("Stop sending the output to {}?", drain.receiver), &[])) }
     });
     let empty = "The output is not sent anywhere. A log drain sends each line to another service, by syslog or HTTP.";
-    let address =
-        field("Receiver's address", "url").placeholder("syslog+tls://logs.example.com:6514");
+    let address = field("Receiver's address", "url").placeholder("syslog+tls://logs.example.com:6514");
     Ok(app
         .page("/log-drains")
-        .live(
-            "drains",
-            table(&["Receiver", ""], &rows.collect::<Vec<_>>(), empty),
-        )
+        .live("drains", table(&["Receiver", ""], &rows.collect::<Vec<_>>(), empty))
         .fixed(fields_form(&path, "Add log drain", &[address.required()])))
 }
 
@@ -58,20 +44,12 @@ fn back(id: ApplicationId) -> PageResult<FormResponse> {
     redirect(format!("/apps/{id}/log-drains"))
 }
 
-async fn add_drain(
-    visitor: Visitor,
-    id: ApplicationId,
-    drain: NewLogDrain,
-) -> PageResult<FormResponse> {
+async fn add_drain(visitor: Visitor, id: ApplicationId, drain: NewLogDrain) -> PageResult<FormResponse> {
     visitor.change(&log_drains::ADD, id, &drain).await?;
     back(id)
 }
 
-async fn remove_drain(
-    visitor: Visitor,
-    names: (ApplicationId, LogDrainId),
-    _: NoQuery,
-) -> PageResult<FormResponse> {
+async fn remove_drain(visitor: Visitor, names: (ApplicationId, LogDrainId), _: NoQuery) -> PageResult<FormResponse> {
     visitor.change(&log_drains::REMOVE, names, &()).await?;
     back(names.0)
 }

@@ -48,22 +48,12 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
         return Ok(page);
     }
     let is_live = search::is_live(&filter);
-    let sources = if is_live {
-        filter.sources(&app.view)
-    } else {
-        Vec::new()
-    };
+    let sources = if is_live { filter.sources(&app.view) } else { Vec::new() };
     let is_search = !is_live || !filter.q.is_empty();
     let count = u32::try_from(sources.len().max(1)).unwrap_or(u32::MAX);
     // A search finds the past lines itself, up to where each log ends now.
-    let tail = if is_search {
-        0
-    } else {
-        (LINES_OF_ALL / count).clamp(LINES_MIN, LINES_SHOWN)
-    };
-    let read = sources
-        .iter()
-        .map(|source| last_lines(&visitor, source, tail));
+    let tail = if is_search { 0 } else { (LINES_OF_ALL / count).clamp(LINES_MIN, LINES_SHOWN) };
+    let read = sources.iter().map(|source| last_lines(&visitor, source, tail));
     let (mut found, mut positions) = (FoundLines::default(), Positions::default());
     for (source, last) in sources.iter().zip(join_all(read).await) {
         let (lines, offset) = last.unwrap_or_else(|reason| {
@@ -79,9 +69,7 @@ async fn show(visitor: Visitor, id: ApplicationId, filter: Filter) -> PageResult
     if is_search {
         found = search::find(&visitor, id, &filter).await?;
         found.lines.retain(|line| {
-            let end = line
-                .instance
-                .and_then(|instance| positions.0.get(&instance));
+            let end = line.instance.and_then(|instance| positions.0.get(&instance));
             end.is_none_or(|end| line.offset < Some(*end))
         });
     } else {
@@ -117,14 +105,8 @@ fn link(path: &str, filter: &Filter, more: (&str, &str)) -> String {
         ("show", filter.show.as_str()),
         more,
     ];
-    let query: Vec<_> = query
-        .iter()
-        .filter(|(_, value)| !value.is_empty())
-        .collect();
-    format!(
-        "{path}?{}",
-        serde_urlencoded::to_string(query).unwrap_or_default()
-    )
+    let query: Vec<_> = query.iter().filter(|(_, value)| !value.is_empty()).collect();
+    format!("{path}?{}", serde_urlencoded::to_string(query).unwrap_or_default())
 }
 
 fn toolbar(app: &ApplicationPage, filter: &Filter, found: &FoundLines) -> Markup {
@@ -180,22 +162,9 @@ fn fields(app: &ApplicationPage, filter: &Filter) -> Markup {
 
 /// The last lines of a log and the offset after them, or why they are missing. A slow node does not delay the page: its
 /// lines follow later.
-async fn last_lines(
-    visitor: &Visitor,
-    source: &Source,
-    tail: u32,
-) -> Result<(Vec<LogLine>, u64), String> {
-    let query = InstanceLogQuery {
-        after: None,
-        tail: Some(tail),
-        follow: false,
-    };
-    match timeout(
-        OPTIONAL_TIMEOUT,
-        visitor.log(&instances::LOG, source.instance, &query),
-    )
-    .await
-    {
+async fn last_lines(visitor: &Visitor, source: &Source, tail: u32) -> Result<(Vec<LogLine>, u64), String> {
+    let query = InstanceLogQuery { after: None, tail: Some(tail), follow: false };
+    match timeout(OPTIONAL_TIMEOUT, visitor.log(&instances::LOG, source.instance, &query)).await {
         Ok(Ok(piece)) => Ok(InstanceLines::new(source.clone(), "").push(&piece)),
         // The instance has written nothing, or its log was deleted.
         Ok(Err(refusal)) if refusal.is_missing() => Ok((Vec::new(), TAIL)),

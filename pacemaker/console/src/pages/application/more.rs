@@ -30,10 +30,8 @@ pub(super) fn routes() -> Router<Arc<Console>> {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
-    let (app, workspaces) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
-        visitor.get(&workspaces::LIST, (), &NoQuery {}),
-    );
+    let (app, workspaces) =
+        tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&workspaces::LIST, (), &NoQuery {}),);
     let (app, workspaces) = (app?, workspaces?);
     if !app.may_change() {
         let reason = html! { p .empty { "Only developers can publish this application." } };
@@ -94,11 +92,7 @@ async fn start(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Fo
     redirect_to_job(&visitor.change(&definitions::START, id, &()).await?)
 }
 
-async fn copy(
-    visitor: Visitor,
-    id: ApplicationId,
-    request: CopyRequest,
-) -> PageResult<FormResponse> {
+async fn copy(visitor: Visitor, id: ApplicationId, request: CopyRequest) -> PageResult<FormResponse> {
     redirect_to_job(&visitor.change(&COPY, id, &request).await?)
 }
 
@@ -115,20 +109,13 @@ struct DeleteForm {
     name: String,
 }
 
-async fn delete(
-    visitor: Visitor,
-    id: ApplicationId,
-    confirmed: DeleteForm,
-) -> PageResult<FormResponse> {
+async fn delete(visitor: Visitor, id: ApplicationId, confirmed: DeleteForm) -> PageResult<FormResponse> {
     let app = ApplicationPage::of(&visitor, id).await?;
     if !confirmed.name.trim().eq_ignore_ascii_case(&app.view.name) {
         return Err(Refusal::new(
             StatusCode::CONFLICT,
             "Nothing was deleted.",
-            format!(
-                "You did not type the name of the application, `{}`.",
-                app.view.name
-            ),
+            format!("You did not type the name of the application, `{}`.", app.view.name),
         ));
     }
     if app.view.versions.is_empty() {

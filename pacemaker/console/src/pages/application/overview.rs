@@ -8,9 +8,7 @@ use axum::Router;
 use common::api::applications::{RESTART, ROLLBACK, SCALE};
 use common::api::definitions::{CodeRollback, ROLL_BACK_CODE};
 use common::api::statistics::{APPLICATIONS, Point, SeriesGrouping, Statistics, StatisticsQuery};
-use common::api::{
-    InstanceTypeView, InstanceView, JobFilter, NoQuery, ScaleRequest, VersionView, jobs,
-};
+use common::api::{InstanceTypeView, InstanceView, JobFilter, NoQuery, ScaleRequest, VersionView, jobs};
 use common::id::{ApplicationId, InstanceId, InstanceTypeName};
 use common::instance::{InstanceGoal, InstanceState};
 use common::size::ByteSize;
@@ -67,33 +65,13 @@ struct OverviewQuery {
 async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, id).await?;
     // An hour would be mostly empty for an application that is a few minutes old.
-    let first = app
-        .view
-        .versions
-        .last()
-        .filter(|version| version.number.0 == 1);
-    let is_new = first.is_some_and(|version| {
-        wall_clock().since(version.created) < Span::seconds(2 * Range::ALL[0].2)
-    });
-    let chosen = query
-        .last
-        .unwrap_or(if is_new { Range::Minutes } else { Range::Hour });
-    let (_, _, last, step) = Range::ALL
-        .into_iter()
-        .find(|(range, ..)| *range == chosen)
-        .unwrap_or(Range::ALL[1]);
-    let statistics = StatisticsQuery {
-        application: Some(id),
-        last: Some(last),
-        step: Some(step),
-        by: None,
-    };
-    let by_instance = StatisticsQuery {
-        last: Some(60),
-        step: Some(60),
-        by: Some(SeriesGrouping::Instance),
-        ..statistics
-    };
+    let first = app.view.versions.last().filter(|version| version.number.0 == 1);
+    let is_new = first.is_some_and(|version| wall_clock().since(version.created) < Span::seconds(2 * Range::ALL[0].2));
+    let chosen = query.last.unwrap_or(if is_new { Range::Minutes } else { Range::Hour });
+    let (_, _, last, step) = Range::ALL.into_iter().find(|(range, ..)| *range == chosen).unwrap_or(Range::ALL[1]);
+    let statistics = StatisticsQuery { application: Some(id), last: Some(last), step: Some(step), by: None };
+    let by_instance =
+        StatisticsQuery { last: Some(60), step: Some(60), by: Some(SeriesGrouping::Instance), ..statistics };
     let filter = JobFilter::newest(id, EVENTS_SHOWN.into());
     let (jobs, statistics, instances) = tokio::join!(
         visitor.get(&jobs::LIST, (), &filter),
@@ -101,17 +79,10 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
         visitor.best_effort(visitor.get(&APPLICATIONS, (), &by_instance)),
     );
     let jobs = jobs?;
-    let (alerts, timeline) = tokio::join!(
-        Box::pin(alerts::alerts(&visitor, &app, &jobs)),
-        Box::pin(timeline(&visitor, &app, &jobs)),
-    );
-    let has_run = |version: &VersionView| {
-        !version.is_untried
-            || version
-                .instance_types
-                .iter()
-                .any(|one| count_running(one) > 0)
-    };
+    let (alerts, timeline) =
+        tokio::join!(Box::pin(alerts::alerts(&visitor, &app, &jobs)), Box::pin(timeline(&visitor, &app, &jobs)),);
+    let has_run =
+        |version: &VersionView| !version.is_untried || version.instance_types.iter().any(|one| count_running(one) > 0);
     let has_graphs = app.view.versions.iter().any(has_run);
     Ok(app
         .page("")
@@ -132,44 +103,24 @@ async fn show(visitor: Visitor, id: ApplicationId, query: OverviewQuery) -> Page
 
 fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView]) -> Markup {
     let series = statistics.and_then(|statistics| statistics.series.first());
-    let points = series
-        .map(|series| series.points.as_slice())
-        .unwrap_or_default();
-    let (all, points) = (
-        points,
-        fitted(points, |point| point.requests > 0 || is_measured(point)),
-    );
+    let points = series.map(|series| series.points.as_slice()).unwrap_or_default();
+    let (all, points) = (points, fitted(points, |point| point.requests > 0 || is_measured(point)));
     let skipped = all.len() - points.len();
     let seconds = statistics.map_or(1, |statistics| (statistics.step.0 / 1000).max(1));
     let silent = statistics.map_or(&[][..], |statistics| &statistics.silent);
     let line = |name, class, value: &dyn Fn(&Point) -> Option<u64>| {
         let known = |point| value(point).filter(|_| has_request_count(point, silent));
-        Line {
-            name,
-            class,
-            values: points.iter().map(known).collect(),
-        }
+        Line { name, class, values: points.iter().map(known).collect() }
     };
     let usage = |value: fn(&Point) -> u64| {
         let known = |point| is_measured(point).then(|| value(point));
-        [Line {
-            name: "",
-            class: "first",
-            values: points.iter().map(known).collect(),
-        }]
+        [Line { name: "", class: "first", values: points.iter().map(known).collect() }]
     };
     let axis = TimeAxis {
-        from: statistics.map_or_else(wall_clock, |statistics| {
-            statistics
-                .from
-                .after(Span::seconds(seconds * skipped as u64))
-        }),
+        from: statistics
+            .map_or_else(wall_clock, |statistics| statistics.from.after(Span::seconds(seconds * skipped as u64))),
         length: Span::seconds(seconds * points.len().saturating_sub(1) as u64),
-        releases: versions
-            .iter()
-            .filter(|one| !one.is_untried)
-            .map(|one| (one.created, one.number))
-            .collect(),
+        releases: versions.iter().filter(|one| !one.is_untried).map(|one| (one.created, one.number)).collect(),
     };
     html! {
         div .head .below {
@@ -196,9 +147,7 @@ fn graphs(range: Range, statistics: Option<&Statistics>, versions: &[VersionView
 
 /// The figures of each instance for the last minute.
 fn instance_usage(statistics: Option<Statistics>) -> BTreeMap<InstanceId, Point> {
-    let series = statistics
-        .into_iter()
-        .flat_map(|statistics| statistics.series);
+    let series = statistics.into_iter().flat_map(|statistics| statistics.series);
     series
         .filter_map(|one| Some((one.instance?, *one.points.last()?)))
         .filter(|(_, point)| is_measured(point))
@@ -263,11 +212,7 @@ fn instance_type(
 }
 
 fn row(app: &ApplicationPage, instance: &InstanceView, usage: Option<&Point>) -> Markup {
-    let label = if instance.is_completed {
-        "completed".to_owned()
-    } else {
-        variant_label(&instance.state)
-    };
+    let label = if instance.is_completed { "completed".to_owned() } else { variant_label(&instance.state) };
     let tone = match instance.state {
         _ if instance.is_completed => Tone::Off,
         InstanceState::Running if instance.unready.is_some() || instance.is_overloaded => Tone::Odd,
@@ -307,11 +252,7 @@ async fn roll_back(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResul
     redirect_to_job(&visitor.change(&ROLLBACK, id, &()).await?)
 }
 
-async fn roll_back_code(
-    visitor: Visitor,
-    id: ApplicationId,
-    request: CodeRollback,
-) -> PageResult<FormResponse> {
+async fn roll_back_code(visitor: Visitor, id: ApplicationId, request: CodeRollback) -> PageResult<FormResponse> {
     redirect_to_job(&visitor.change(&ROLL_BACK_CODE, id, &request).await?)
 }
 
@@ -323,8 +264,6 @@ struct Scale {
 
 async fn scale(visitor: Visitor, id: ApplicationId, scale: Scale) -> PageResult<FormResponse> {
     let quantities = BTreeMap::from([(scale.instance_type, scale.quantity)]);
-    visitor
-        .change(&SCALE, id, &ScaleRequest { quantities })
-        .await?;
+    visitor.change(&SCALE, id, &ScaleRequest { quantities }).await?;
     redirect(format!("/apps/{id}"))
 }

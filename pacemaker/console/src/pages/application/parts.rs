@@ -36,12 +36,7 @@ pub(super) fn parts(app: &ApplicationPage) -> Markup {
 }
 
 fn process(one: &InstanceTypeView) -> Markup {
-    let nodes = Vec::from_iter(
-        one.instances
-            .iter()
-            .map(|it| it.node)
-            .collect::<BTreeSet<_>>(),
-    );
+    let nodes = Vec::from_iter(one.instances.iter().map(|it| it.node).collect::<BTreeSet<_>>());
     html! {
         b { (one.name) } " " (type_state(one))
         small {
@@ -54,11 +49,7 @@ fn process(one: &InstanceTypeView) -> Markup {
 /// The kind of a service as people call it.
 pub(super) fn title(service: &ServiceView) -> &str {
     let kind = service.kind.as_ref().unwrap_or(&service.plugin).as_str();
-    let other = if kind == common::manifest::service::FILESYSTEM {
-        "Files"
-    } else {
-        kind
-    };
+    let other = if kind == common::manifest::service::FILESYSTEM { "Files" } else { kind };
     database(kind).map_or(other, |database| database.title)
 }
 
@@ -72,16 +63,10 @@ fn data(service: &ServiceView) -> Markup {
 
 /// The time of a service's newest backup, and whether a test has restored it.
 pub(super) fn last_backup(service: &ServiceView) -> Markup {
-    let backups = service
-        .backups
-        .iter()
-        .filter(|backup| !backup.is_replaced_data() && backup.copy.is_none());
+    let backups = service.backups.iter().filter(|backup| !backup.is_replaced_data() && backup.copy.is_none());
     let Some(last) = backups.max_by_key(|backup| backup.number) else {
         return html! { @if service.of.is_none() { "No backup yet" } };
     };
-    let is_tested = service
-        .tests
-        .iter()
-        .any(|test| test.backup == last.number && test.failure.is_none());
+    let is_tested = service.tests.iter().any(|test| test.backup == last.number && test.failure.is_none());
     html! { "Last backup " (time(last.data_time())) @if is_tested { ", tested" } }
 }

@@ -17,10 +17,7 @@ use crate::page::{FormResponse, Page, redirect};
 /// Adds the section to the page.
 pub(super) async fn add(page: Page, visitor: &Visitor, app: &ApplicationPage) -> PageResult<Page> {
     let (document, path) = (export(visitor, app).await?, app.path("/previews"));
-    let names = document
-        .preview_variables
-        .keys()
-        .chain(&document.preview_secrets);
+    let names = document.preview_variables.keys().chain(&document.preview_secrets);
     let rows = names.map(|name| html! {
         th scope="row" { code { (name) } }
         td .actions { (action(&path, "Remove", &format!("Give previews the application's own {name}?"), &[("name", name)])) }
@@ -48,11 +45,7 @@ pub(super) struct PreviewsForm {
     scrub: Option<String>,
 }
 
-pub(super) async fn change(
-    visitor: Visitor,
-    id: ApplicationId,
-    form: PreviewsForm,
-) -> PageResult<FormResponse> {
+pub(super) async fn change(visitor: Visitor, id: ApplicationId, form: PreviewsForm) -> PageResult<FormResponse> {
     let name = form.name.as_deref().map(parse).transpose()?;
     let variable = name.map(|name| SettingChange {
         name,
@@ -60,10 +53,7 @@ pub(super) async fn change(
         is_secret: form.value.is_some(),
         value: form.value,
     });
-    let request = PreviewsRequest {
-        variables: Vec::from_iter(variable),
-        scrub: form.scrub,
-    };
+    let request = PreviewsRequest { variables: Vec::from_iter(variable), scrub: form.scrub };
     visitor.change(&SET_PREVIEWS, id, &request).await?;
     redirect(format!("/apps/{id}/repository"))
 }

@@ -21,10 +21,7 @@ use crate::pages::approvals;
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route(
-            "/apps/{application}/protection",
-            page(show).merge(form(begin)),
-        )
+        .route("/apps/{application}/protection", page(show).merge(form(begin)))
         .route("/apps/{application}/protection/end", form(end))
         .route("/apps/{application}/protection/restore", form(restore))
 }
@@ -67,12 +64,7 @@ fn restore_buttons(app: &ApplicationPage, point: &ReturnPoint) -> Markup {
     let (path, number) = (app.path("/protection/restore"), point.number.to_string());
     let button = |label: &str, no_data: &str| {
         let title = format!("{label} of point {number}?");
-        reviewed_action(
-            &path,
-            label,
-            &title,
-            &[("point", &number), ("no_data", no_data)],
-        )
+        reviewed_action(&path, label, &title, &[("point", &number), ("no_data", no_data)])
     };
     html! {
         @if point.is_setting || point.services.is_empty() { (button("Restore the settings", "true")) }
@@ -86,15 +78,8 @@ struct RestoreForm {
     no_data: bool,
 }
 
-async fn restore(
-    visitor: Visitor,
-    id: ApplicationId,
-    form: RestoreForm,
-) -> PageResult<FormResponse> {
-    let request = ReturnRequest {
-        point: form.point,
-        no_data: form.no_data,
-    };
+async fn restore(visitor: Visitor, id: ApplicationId, form: RestoreForm) -> PageResult<FormResponse> {
+    let request = ReturnRequest { point: form.point, no_data: form.no_data };
     redirect_to_job(&visitor.change(&RETURN, id, &request).await?)
 }
 
@@ -103,11 +88,7 @@ struct ApproversForm {
     approvers: String,
 }
 
-async fn begin(
-    visitor: Visitor,
-    id: ApplicationId,
-    form: ApproversForm,
-) -> PageResult<FormResponse> {
+async fn begin(visitor: Visitor, id: ApplicationId, form: ApproversForm) -> PageResult<FormResponse> {
     let approvers = parse_all(&form.approvers)?.into_iter().collect();
     visitor.change(&BEGIN, id, &Approvers { approvers }).await?;
     redirect(format!("/apps/{id}/protection"))

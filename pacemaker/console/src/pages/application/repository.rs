@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use common::api::applications::VIEW as APPLICATION;
-use common::api::repositories::{
-    CONNECT, ConnectRepository, DISCONNECT, FETCH, MAIN_BRANCH, RepositoryView, VIEW,
-};
+use common::api::repositories::{CONNECT, ConnectRepository, DISCONNECT, FETCH, MAIN_BRANCH, RepositoryView, VIEW};
 use common::api::{JobFilter, NoQuery, jobs};
 use common::id::{ApplicationId, ApplicationName, JobId, VersionNumber};
 use maud::{Markup, html};
@@ -27,10 +25,7 @@ pub(super) fn routes() -> Router<Arc<Console>> {
         .route("/apps/{application}/repository/fetch", form(fetch))
         .route("/apps/{application}/repository/credentials", form(renew))
         .route("/apps/{application}/repository/secret", form(new_secret))
-        .route(
-            "/apps/{application}/repository/disconnect",
-            form(disconnect),
-        )
+        .route("/apps/{application}/repository/disconnect", form(disconnect))
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -40,11 +35,7 @@ struct FollowQuery {
 }
 
 /// The job that deploys a version after this one, once it exists.
-async fn deployment(
-    visitor: &Visitor,
-    id: ApplicationId,
-    after: Option<VersionNumber>,
-) -> Option<JobId> {
+async fn deployment(visitor: &Visitor, id: ApplicationId, after: Option<VersionNumber>) -> Option<JobId> {
     let after = after?;
     let filter = JobFilter::newest(id, 1);
     let job = visitor.get(&jobs::LIST, (), &filter).await.ok()?.pop()?;
@@ -52,10 +43,7 @@ async fn deployment(
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, query: FollowQuery) -> PageResult<Page> {
-    let (app, repository) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
-        visitor.get(&VIEW, id, &NoQuery {})
-    );
+    let (app, repository) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&VIEW, id, &NoQuery {}));
     let app = app?;
     let job = deployment(&visitor, id, query.after).await;
     let page = app.page("/repository").live(
@@ -143,14 +131,8 @@ fn prefill_query(app: &ApplicationPage, repository: &RepositoryView) -> String {
         ("workspace", app.view.workspace.as_str()),
         ("url", repository.url.as_str()),
         ("branch", repository.branch.as_deref().unwrap_or_default()),
-        (
-            "directory",
-            repository.folder.directory.as_deref().unwrap_or_default(),
-        ),
-        (
-            "manifest",
-            repository.folder.manifest.as_deref().unwrap_or_default(),
-        ),
+        ("directory", repository.folder.directory.as_deref().unwrap_or_default()),
+        ("manifest", repository.folder.manifest.as_deref().unwrap_or_default()),
         ("previews", if repository.has_previews { "yes" } else { "" }),
     ];
     serde_urlencoded::to_string(query).unwrap_or_default()
@@ -159,11 +141,7 @@ fn prefill_query(app: &ApplicationPage, repository: &RepositoryView) -> String {
 async fn fetch(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<FormResponse> {
     let view = visitor.get(&APPLICATION, id, &NoQuery {}).await?;
     visitor.confirm_replacement(&view).await?;
-    let after = view
-        .versions
-        .first()
-        .map(|release| release.number)
-        .unwrap_or_default();
+    let after = view.versions.first().map(|release| release.number).unwrap_or_default();
     visitor.change(&FETCH, id, &()).await?;
     redirect(format!("/apps/{id}/repository?after={after}"))
 }
@@ -176,9 +154,7 @@ async fn new_secret(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResu
     let name = ApplicationName::parse(&app.view.name);
     let request = ConnectRepository {
         workspace: app.view.workspace.clone(),
-        application: name.map_err(|error| {
-            Refusal::invalid("Could not replace the secret.", error.to_string())
-        })?,
+        application: name.map_err(|error| Refusal::invalid("Could not replace the secret.", error.to_string()))?,
         url: repository.url,
         branch: repository.branch,
         has_previews: repository.has_previews,

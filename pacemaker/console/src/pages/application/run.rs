@@ -30,17 +30,9 @@ pub(super) struct Command {
     instance_type: InstanceTypeName,
 }
 
-pub(super) async fn start(
-    visitor: Visitor,
-    id: ApplicationId,
-    form: Command,
-) -> PageResult<FormResponse> {
+pub(super) async fn start(visitor: Visitor, id: ApplicationId, form: Command) -> PageResult<FormResponse> {
     let command = common::launch::words(&form.command)
         .map_err(|error| Refusal::invalid("Could not run the command.", error.to_string()))?;
-    let request = StartRun {
-        command,
-        instance_type: Some(form.instance_type),
-        release: None,
-    };
+    let request = StartRun { command, instance_type: Some(form.instance_type), release: None };
     redirect_to_job(&visitor.change(&START, id, &request).await?)
 }

@@ -8,12 +8,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::Router;
 use axum::routing::post;
 use common::api::applications::ServiceView;
-use common::api::backups::{
-    BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetRequest, TestDepth, TestRestore,
-};
+use common::api::backups::{BACK_UP_SET, RESTORE_SET, RestoreSetRequest, SetRequest, TestDepth, TestRestore};
 use common::api::services::{
-    BACK_UP, BackupPlan, DELETE_BACKUP, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN,
-    PlanRequest, REMOVE, RESTORE, ROTATE, RestoreRequest, SIZES,
+    BACK_UP, BackupPlan, DELETE_BACKUP, DETACH, EndedOrder, MOVE, MoveRequest, OrderView, PLAN, PlanRequest, REMOVE,
+    RESTORE, ROTATE, RestoreRequest, SIZES,
 };
 use common::api::settings::SettingView;
 use common::api::standby::DatabaseActivity;
@@ -41,24 +39,15 @@ use crate::page::{FormResponse, Page, advice, confirmation, form, page, redirect
 pub(super) fn routes() -> Router<Arc<Console>> {
     let one = "/apps/{application}/services/{service}";
     Router::new()
-        .route(
-            "/apps/{application}/services",
-            moved_to("/data").merge(form(adding::create)),
-        )
+        .route("/apps/{application}/services", moved_to("/data").merge(form(adding::create)))
         .route("/apps/{application}/data", page(show))
         .route("/apps/{application}/services-of", form(adding::share))
         .route("/apps/{application}/backup-sets", form(back_up_set))
         .route("/apps/{application}/backup-sets/restore", form(restore_set))
         .route(&format!("{one}/backup"), form(back_up))
         .route(&format!("{one}/export"), post(export::download))
-        .route(
-            &format!("{one}/backups/{{backup}}/download"),
-            post(export::download_backup),
-        )
-        .route(
-            &format!("{one}/backups/{{backup}}/delete"),
-            form(delete_backup),
-        )
+        .route(&format!("{one}/backups/{{backup}}/download"), post(export::download_backup))
+        .route(&format!("{one}/backups/{{backup}}/delete"), form(delete_backup))
         .route(&format!("{one}/restore"), form(restore))
         .route(&format!("{one}/plan"), form(plan))
         .route(&format!("{one}/rotate"), form(rotate))
@@ -82,19 +71,11 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
     let (app, settings) = (app?, settings.unwrap_or_default());
     // Moving a service requires the right to see nodes.
     let mut nodes = nodes.unwrap_or_default();
-    nodes.retain(|entry| {
-        app.may(UserRole::Operator) && entry.node.description.roles.contains(&Role::Heart)
-    });
+    nodes.retain(|entry| app.may(UserRole::Operator) && entry.node.description.roles.contains(&Role::Heart));
     // If a server does not answer, only its sizes are missing.
     let sizes = sizes.unwrap_or_default().into_iter();
-    let sizes: BTreeMap<_, _> = sizes
-        .filter_map(|one| Some((one.name, one.bytes?)))
-        .collect();
-    let activities = app
-        .view
-        .services
-        .iter()
-        .map(|service| standby::activity(&visitor, &app, service));
+    let sizes: BTreeMap<_, _> = sizes.filter_map(|one| Some((one.name, one.bytes?))).collect();
+    let activities = app.view.services.iter().map(|service| standby::activity(&visitor, &app, service));
     let activities = join_all(activities).await;
     let page = app.page("/data").live(
         "services",
@@ -117,21 +98,9 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 
 /// The buttons for backups of all services together, whose data then fits together.
 fn sets(app: &ApplicationPage) -> Markup {
-    let own = || {
-        app.view
-            .services
-            .iter()
-            .filter(|one| one.of.is_none() && one.is_used)
-    };
-    let parts = || {
-        app.view
-            .services
-            .iter()
-            .flat_map(|one| &one.backups)
-            .filter_map(|one| Some((one.set?, one.at)))
-    };
-    let complete =
-        parts().filter(|(set, _)| parts().filter(|(other, _)| other == set).count() == set.size);
+    let own = || app.view.services.iter().filter(|one| one.of.is_none() && one.is_used);
+    let parts = || app.view.services.iter().flat_map(|one| &one.backups).filter_map(|one| Some((one.set?, one.at)));
+    let complete = parts().filter(|(set, _)| parts().filter(|(other, _)| other == set).count() == set.size);
     let newest = complete.map(|(set, at)| (set.number, at)).max();
     html! { @if app.may_change() && own().count() > 1 {
         div .inline {
@@ -168,11 +137,7 @@ struct ServiceFigures<'a> {
 fn card(
     app: &ApplicationPage,
     service: &ServiceView,
-    ServiceFigures {
-        size,
-        activity,
-        settings,
-    }: ServiceFigures<'_>,
+    ServiceFigures { size, activity, settings }: ServiceFigures<'_>,
     nodes: &[NodeEntry],
 ) -> Markup {
     let path = |rest: &str| app.path(&format!("/services/{}/{rest}", service.name));
@@ -214,11 +179,7 @@ fn card(
     }
 }
 
-fn rare_actions(
-    app: &ApplicationPage,
-    service: &ServiceView,
-    path: &impl Fn(&str) -> String,
-) -> Markup {
+fn rare_actions(app: &ApplicationPage, service: &ServiceView, path: &impl Fn(&str) -> String) -> Markup {
     let kind = service.kind.as_ref().map_or("", |kind| kind.as_str());
     html! {
         a .button .quiet href=(path("data")) { "Import or restore" }
@@ -233,9 +194,7 @@ fn rare_actions(
 
 /// The row with the variable in which programs find a service, and its value.
 fn connection(app: &ApplicationPage, service: &ServiceView, settings: &[SettingView]) -> Markup {
-    let own = settings
-        .iter()
-        .filter(|setting| setting.service_name() == Some(service.name.as_str()));
+    let own = settings.iter().filter(|setting| setting.service_name() == Some(service.name.as_str()));
     html! {
         @if let Some(setting) = own.min_by_key(|setting| !setting.name.as_str().ends_with("_URL")) {
             dt { "Connection" } dd { code { (setting.name) } " " (variables::value(app, setting)) }
@@ -277,25 +236,15 @@ fn backups(service: &ServiceView, path: &impl Fn(&str) -> String, may_change: bo
     }
 }
 
-fn more_actions(
-    service: &ServiceView,
-    path: &impl Fn(&str) -> String,
-    nodes: &[NodeEntry],
-) -> Markup {
+fn more_actions(service: &ServiceView, path: &impl Fn(&str) -> String, nodes: &[NodeEntry]) -> Markup {
     let summary = match service.plan {
         Some(BackupPlan { hours, keep }) => {
             let hours = usize::try_from(hours).unwrap_or(usize::MAX);
-            format!(
-                "Automatic backups: every {}, last {keep} kept",
-                pluralize(hours, "hour")
-            )
+            format!("Automatic backups: every {}, last {keep} kept", pluralize(hours, "hour"))
         }
         None => "Automatic backups: off".to_owned(),
     };
-    let plan = service.plan.unwrap_or(BackupPlan {
-        hours: 24,
-        keep: 14,
-    });
+    let plan = service.plan.unwrap_or(BackupPlan { hours: 24, keep: 14 });
     html! {
         details {
             summary { (summary) }
@@ -377,20 +326,12 @@ async fn back_up(visitor: Visitor, names: Names, _: NoQuery) -> PageResult<FormR
     redirect_back(id)
 }
 
-async fn back_up_set(
-    visitor: Visitor,
-    id: ApplicationId,
-    request: SetRequest,
-) -> PageResult<FormResponse> {
+async fn back_up_set(visitor: Visitor, id: ApplicationId, request: SetRequest) -> PageResult<FormResponse> {
     visitor.change(&BACK_UP_SET, id, &request).await?;
     redirect_back(id)
 }
 
-async fn restore_set(
-    visitor: Visitor,
-    id: ApplicationId,
-    request: RestoreSetRequest,
-) -> PageResult<FormResponse> {
+async fn restore_set(visitor: Visitor, id: ApplicationId, request: RestoreSetRequest) -> PageResult<FormResponse> {
     visitor.change(&RESTORE_SET, id, &request).await?;
     redirect_back(id)
 }
@@ -405,21 +346,13 @@ async fn delete_backup(
     redirect_back(id)
 }
 
-async fn restore(
-    visitor: Visitor,
-    names: Names,
-    request: RestoreRequest,
-) -> PageResult<FormResponse> {
+async fn restore(visitor: Visitor, names: Names, request: RestoreRequest) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&RESTORE, names, &request).await?;
     redirect_back(id)
 }
 
-async fn move_service(
-    visitor: Visitor,
-    names: Names,
-    request: MoveRequest,
-) -> PageResult<FormResponse> {
+async fn move_service(visitor: Visitor, names: Names, request: MoveRequest) -> PageResult<FormResponse> {
     let id = names.0;
     visitor.change(&MOVE, names, &request).await?;
     redirect_back(id)
@@ -449,11 +382,7 @@ async fn delete(visitor: Visitor, names: Names, confirmed: DeleteForm) -> PageRe
     let (id, service) = (names.0, names.1.as_str());
     if !confirmed.name.trim().eq_ignore_ascii_case(service) {
         let reason = format!("You did not type the name of the service, `{service}`.");
-        return Err(Refusal::new(
-            StatusCode::CONFLICT,
-            "Nothing was deleted.",
-            reason,
-        ));
+        return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was deleted.", reason));
     }
     visitor.change(&REMOVE, names, &()).await?;
     redirect_back(id)
@@ -469,9 +398,6 @@ mod tests {
 
         let ages = [0, 5, 200, 5_000].map(|minutes| age(Timestamp((now - minutes * 60) * 1000)));
 
-        assert_eq!(
-            ages,
-            ["less than 2 minutes", "5 minutes", "3 hours", "3 days"]
-        );
+        assert_eq!(ages, ["less than 2 minutes", "5 minutes", "3 hours", "3 days"]);
     }
 }

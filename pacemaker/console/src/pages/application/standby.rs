@@ -24,9 +24,7 @@ pub(super) async fn activity(
     if ![POSTGRES, MYSQL].contains(&service.kind.as_ref()?.as_str()) || !app.may_change() {
         return None;
     }
-    visitor
-        .best_effort(visitor.get(&ACTIVITY, (app.view.id, service.name.clone()), &NoQuery {}))
-        .await
+    visitor.best_effort(visitor.get(&ACTIVITY, (app.view.id, service.name.clone()), &NoQuery {})).await
 }
 
 pub(super) fn section(
@@ -92,10 +90,8 @@ pub(super) fn section(
 /// The button that adds or removes the standby.
 pub(super) fn switch(app: &ApplicationPage, service: &ServiceView) -> Markup {
     let path = app.path(&format!("/services/{}/standby", service.name));
-    let question = format!(
-        "Remove the standby of {}? It will no longer survive the loss of its machine.",
-        service.name
-    );
+    let question =
+        format!("Remove the standby of {}? It will no longer survive the loss of its machine.", service.name);
     html! {
         @if service.standby.is_some() { (action(&path, "Remove the standby", &question, &[("wanted", "false")])) }
         @else if service.copies.iter().any(|copy| copy.kind == CopyKind::Live && !copy.nodes.is_empty()) {

@@ -44,37 +44,24 @@ const QUEUED_KEYS: usize = 64;
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
         .route("/apps/{application}/terminal", page(show))
-        .route(
-            "/apps/{application}/run",
-            crate::page::form(super::run::start),
-        )
+        .route("/apps/{application}/run", crate::page::form(super::run::start))
         .route("/apps/{application}/terminal/socket", get(connect))
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Page> {
     let app = ApplicationPage::of(&visitor, id).await?;
     let Some(version) = current(&app.view).filter(|_| app.may_change()) else {
-        let reason =
-            html! { p .empty { "Developers can open a terminal once a release is current." } };
+        let reason = html! { p .empty { "Developers can open a terminal once a release is current." } };
         return Ok(app.page("/terminal").fixed(reason));
     };
-    let types = version.instance_types.iter().map(|one| {
-        (
-            format!("type:{}", one.name),
-            format!("A new instance of {}", one.name),
-        )
-    });
+    let types = version
+        .instance_types
+        .iter()
+        .map(|one| (format!("type:{}", one.name), format!("A new instance of {}", one.name)));
     let services = app.view.services.iter().filter(|one| {
-        one.kind
-            .as_ref()
-            .is_some_and(|kind| kind.as_str() == FILESYSTEM || database(kind.as_str()).is_some())
+        one.kind.as_ref().is_some_and(|kind| kind.as_str() == FILESYSTEM || database(kind.as_str()).is_some())
     });
-    let services = services.map(|one| {
-        (
-            format!("service:{}", one.name),
-            format!("The shell of {}", one.name),
-        )
-    });
+    let services = services.map(|one| (format!("service:{}", one.name), format!("The shell of {}", one.name)));
     Ok(app.page("/terminal").fixed(html! {
         form .fields .across data-terminal=(app.path("/terminal/socket")) {
             (field("Where", "target").choice(types.chain(services)))
@@ -95,35 +82,22 @@ async fn show(visitor: Visitor, id: ApplicationId, _: NoQuery) -> PageResult<Pag
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum BrowserMessage {
-    Open {
-        target: String,
-        command: String,
-        size: TerminalSize,
-    },
+    Open { target: String, command: String, size: TerminalSize },
     Keys(String),
     Size(TerminalSize),
     Scroll(isize),
 }
 
-async fn connect(
-    visitor: Visitor,
-    Path(id): Path<ApplicationId>,
-    upgrade: WebSocketUpgrade,
-) -> PageResult<Response> {
+async fn connect(visitor: Visitor, Path(id): Path<ApplicationId>, upgrade: WebSocketUpgrade) -> PageResult<Response> {
     ApplicationPage::of(&visitor, id).await?;
-    Ok(upgrade
-        .max_message_size(MESSAGE_MAX_BYTES)
-        .on_upgrade(async move |mut socket| {
-            let shutdown = visitor.console.shutdown.clone();
-            if let Some(outcome) = shutdown
-                .run_until_cancelled(run(&visitor, id, &mut socket))
-                .await
-            {
-                let end = json!({ "end": outcome.unwrap_or_else(|error| error.to_string()) });
-                // This fails if the browser has left.
-                drop(socket.send(Message::text(end.to_string())).await);
-            }
-        }))
+    Ok(upgrade.max_message_size(MESSAGE_MAX_BYTES).on_upgrade(async move |mut socket| {
+        let shutdown = visitor.console.shutdown.clone();
+        if let Some(outcome) = shutdown.run_until_cancelled(run(&visitor, id, &mut socket)).await {
+            let end = json!({ "end": outcome.unwrap_or_else(|error| error.to_string()) });
+            // This fails if the browser has left.
+            drop(socket.send(Message::text(end.to_string())).await);
+        }
+    }))
 }
 
 async fn receive(socket: &mut WebSocket) -> io::Result<BrowserMessage> {
@@ -141,40 +115,22 @@ fn request(target: &str, command: &str, size: TerminalSize) -> io::Result<RunReq
         Some(("service", name)) => client_request("shell", name),
         other => RunRequest {
             command: common::launch::words(command).map_err(io::Error::other)?,
-            instance_type: other
-                .map(|(_, name)| name.parse())
-                .transpose()
-                .map_err(io::Error::other)?,
+            instance_type: other.map(|(_, name)| name.parse()).transpose().map_err(io::Error::other)?,
             skips_startup: false,
             ..client_request("", "")
         },
     };
-    Ok(RunRequest {
-        keeps_output: false,
-        terminal: Some(Terminal {
-            kind: "xterm".to_owned(),
-            size,
-        }),
-        ..request
-    })
+    Ok(RunRequest { keeps_output: false, terminal: Some(Terminal { kind: "xterm".to_owned(), size }), ..request })
 }
 
 /// Connects a command to the browser, and returns how it has ended.
 async fn run(visitor: &Visitor, id: ApplicationId, socket: &mut WebSocket) -> io::Result<String> {
-    let BrowserMessage::Open {
-        target,
-        command,
-        size,
-    } = receive(socket).await?
-    else {
+    let BrowserMessage::Open { target, command, size } = receive(socket).await? else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
     let (keys, mut queue) = mpsc::channel::<Vec<u8>>(QUEUED_KEYS);
-    let input =
-        stream::poll_fn(move |context| queue.poll_recv(context)).map(|bytes| Ok(bytes.into()));
-    let started = visitor
-        .run_in(id, &request(&target, &command, size)?, input.boxed())
-        .await;
+    let input = stream::poll_fn(move |context| queue.poll_recv(context)).map(|bytes| Ok(bytes.into()));
+    let started = visitor.run_in(id, &request(&target, &command, size)?, input.boxed()).await;
     let mut output = started.map_err(|refusal| io::Error::other(refusal.0.detail))?;
     let (mut screen, mut sent, mut due) = (Screen::new(size), Instant::now(), Instant::now());
     loop {

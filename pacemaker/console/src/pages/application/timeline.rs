@@ -35,31 +35,16 @@ struct TimelineEvent {
 impl TimelineEvent {
     /// A failure that no user caused.
     const fn failure(at: Timestamp, text: Markup) -> Self {
-        Self {
-            at,
-            tone: Tone::Bad,
-            by: None,
-            text,
-        }
+        Self { at, tone: Tone::Bad, by: None, text }
     }
 }
 
 /// The newest events. `jobs` are those of the application, newest first.
 pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[Job]) -> Markup {
     let id = app.view.id;
-    let changes = ChangeFilter {
-        application: Some(id),
-        limit: Some(EVENTS_SHOWN.into()),
-        before: None,
-    };
-    let runs = RunFilter {
-        limit: Some(RUNS_SEARCHED),
-        ..RunFilter::default()
-    };
-    let with_commands = JobFilter {
-        runs: Some(true),
-        ..JobFilter::newest(id, RUNS_SEARCHED)
-    };
+    let changes = ChangeFilter { application: Some(id), limit: Some(EVENTS_SHOWN.into()), before: None };
+    let runs = RunFilter { limit: Some(RUNS_SEARCHED), ..RunFilter::default() };
+    let with_commands = JobFilter { runs: Some(true), ..JobFilter::newest(id, RUNS_SEARCHED) };
     let (all_jobs, changes, runs) = tokio::join!(
         visitor.get(&common::api::jobs::LIST, (), &with_commands),
         visitor.get(&changes::LIST, (), &changes),
@@ -70,11 +55,7 @@ pub(super) async fn timeline(visitor: &Visitor, app: &ApplicationPage, jobs: &[J
     // A command that starts a job has the same time as that job, which says more. One-off commands are left out.
     let all_jobs = all_jobs.unwrap_or_default();
     let changes = changes.into_iter().flatten();
-    let changes = changes.filter(|change| {
-        jobs.iter()
-            .chain(&all_jobs)
-            .all(|job| job.created != change.at)
-    });
+    let changes = changes.filter(|change| jobs.iter().chain(&all_jobs).all(|job| job.created != change.at));
     events.extend(changes.map(|change| TimelineEvent {
         at: change.at,
         tone: Tone::Off,
@@ -126,12 +107,7 @@ fn job_event(app: &ApplicationPage, job: &Job) -> TimelineEvent {
             small { @if error.0.is_empty() { (advice(&failure.message, Some(view.id))) } @else { (error) } }
         }
     };
-    TimelineEvent {
-        at: job.created,
-        tone,
-        by: job.by.clone(),
-        text,
-    }
+    TimelineEvent { at: job.created, tone, by: job.by.clone(), text }
 }
 
 /// The last crash of each instance. The cluster forgets it once the instance has run well for a while.
@@ -153,12 +129,8 @@ fn crashes(view: &ApplicationView) -> Vec<TimelineEvent> {
 
 /// The newest failure of each cron, so that a frequent cron does not displace all other events.
 fn failed_runs(app: &ApplicationPage, runs: &[CronRunView]) -> Vec<TimelineEvent> {
-    let has_failed = |run: &&CronRunView| {
-        matches!(
-            run.state,
-            CronRunState::Failed | CronRunState::TimedOut | CronRunState::Lost
-        )
-    };
+    let has_failed =
+        |run: &&CronRunView| matches!(run.state, CronRunState::Failed | CronRunState::TimedOut | CronRunState::Lost);
     let mut failed: Vec<_> = runs.iter().filter(has_failed).collect();
     failed.sort_by_key(|run| &run.cron);
     failed.dedup_by_key(|run| &run.cron);

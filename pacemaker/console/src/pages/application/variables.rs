@@ -25,21 +25,12 @@ use crate::labels::{current, non_empty};
 use crate::page::{FormResponse, Page, form, page, redirect};
 
 /// All variables, also those of the manifest, the workspace and services.
-pub(super) const ALL: SettingFilter = SettingFilter {
-    release: None,
-    inherited: Some(true),
-};
+pub(super) const ALL: SettingFilter = SettingFilter { release: None, inherited: Some(true) };
 
 pub(super) fn routes() -> Router<Arc<Console>> {
     Router::new()
-        .route(
-            "/apps/{application}/variables",
-            page(show).merge(form(change)),
-        )
-        .route(
-            "/apps/{application}/settings",
-            moved_to("/variables").merge(form(change)),
-        )
+        .route("/apps/{application}/variables", page(show).merge(form(change)))
+        .route("/apps/{application}/settings", moved_to("/variables").merge(form(change)))
         .route("/apps/{application}/variables/reveal", post(reveal))
 }
 
@@ -51,24 +42,17 @@ struct Wanted {
 }
 
 async fn show(visitor: Visitor, id: ApplicationId, wanted: Wanted) -> PageResult<Page> {
-    let (app, all) = tokio::join!(
-        ApplicationPage::of(&visitor, id),
-        visitor.get(&LIST, id, &ALL)
-    );
+    let (app, all) = tokio::join!(ApplicationPage::of(&visitor, id), visitor.get(&LIST, id, &ALL));
     let (app, all) = (app?, all?);
-    let (own, inherited): (Vec<_>, Vec<_>) =
-        all.iter().partition(|setting| setting.source.is_none());
-    let own: Vec<_> = own
-        .into_iter()
-        .map(|setting| editable_row(&app, setting))
-        .collect();
+    let (own, inherited): (Vec<_>, Vec<_>) = all.iter().partition(|setting| setting.source.is_none());
+    let own: Vec<_> = own.into_iter().map(|setting| editable_row(&app, setting)).collect();
     let inherited = inherited.into_iter().map(|setting| html! { (heading(setting)) td .value { (value(&app, setting)) } td { (setting.describe_source(&all)) } });
-    let platform = platform_variables(&all).map(|(name, description)| html! { th scope="row" { code { (name) } } td .hint { (description) } td { "platform" } });
+    let platform = platform_variables(&all).map(
+        |(name, description)| html! { th scope="row" { code { (name) } } td .hint { (description) } td { "platform" } },
+    );
     let others: Vec<_> = inherited.chain(platform).collect();
     let types = current(&app.view).map_or(&[][..], |release| &release.instance_types);
-    let choices = types
-        .iter()
-        .map(|spec| (spec.name.as_str(), spec.name.as_str()));
+    let choices = types.iter().map(|spec| (spec.name.as_str(), spec.name.as_str()));
     Ok(app.page("/variables").live("variables", html! {
         form .stack method="post" action=(app.path("/variables")) {
             input type="hidden" name="suggested" value=(wanted.name);
@@ -116,14 +100,7 @@ pub(super) fn missing_form(app: &ApplicationPage, names: &[String]) -> Markup {
 
 /// The end of the names of a setting's fields.
 fn key(setting: &SettingView) -> String {
-    format!(
-        "{}/{}",
-        setting
-            .instance_type
-            .as_ref()
-            .map_or("", InstanceTypeName::as_str),
-        setting.name
-    )
+    format!("{}/{}", setting.instance_type.as_ref().map_or("", InstanceTypeName::as_str), setting.name)
 }
 
 fn heading(setting: &SettingView) -> Markup {
@@ -146,14 +123,8 @@ fn editable_row(app: &ApplicationPage, setting: &SettingView) -> Markup {
 
 /// A value to copy. For a secret, it is a button that fetches the value, which the audit log records.
 pub(super) fn value(app: &ApplicationPage, setting: &SettingView) -> Markup {
-    let request = RevealRequest {
-        name: setting.name.clone(),
-        instance_type: setting.instance_type.clone(),
-    };
-    let path = app.path(&format!(
-        "/variables/reveal?{}",
-        serde_urlencoded::to_string(request).unwrap_or_default()
-    ));
+    let request = RevealRequest { name: setting.name.clone(), instance_type: setting.instance_type.clone() };
+    let path = app.path(&format!("/variables/reveal?{}", serde_urlencoded::to_string(request).unwrap_or_default()));
     html! {
         @match &setting.value {
             Some(text) => code data-copy { (text) },
@@ -167,12 +138,7 @@ async fn reveal(
     Path(id): Path<ApplicationId>,
     Query(request): Query<RevealRequest>,
 ) -> PageResult<String> {
-    Ok(visitor
-        .change(&REVEAL, id, &request)
-        .await?
-        .value
-        .reveal()
-        .to_owned())
+    Ok(visitor.change(&REVEAL, id, &request).await?.value.reveal().to_owned())
 }
 
 /// The fields of the form.
@@ -183,19 +149,13 @@ struct Edits(BTreeMap<String, String>);
 impl Edits {
     /// Browsers send line breaks as CRLF.
     fn text(&self, name: &str) -> String {
-        self.0
-            .get(name)
-            .map(|text| text.replace("\r\n", "\n"))
-            .unwrap_or_default()
+        self.0.get(name).map(|text| text.replace("\r\n", "\n")).unwrap_or_default()
     }
 
     /// The change in a setting's row. It is compared with what the page showed, so it undoes no colleague's change.
     fn of_row(&self, setting: &SettingView) -> Option<SettingChange> {
         let key = key(setting);
-        let (typed, is_removed) = (
-            self.text(&format!("value:{key}")),
-            self.0.contains_key(&format!("remove:{key}")),
-        );
+        let (typed, is_removed) = (self.text(&format!("value:{key}")), self.0.contains_key(&format!("remove:{key}")));
         (is_removed || typed != self.text(&format!("was:{key}"))).then(|| SettingChange {
             name: setting.name.clone(),
             instance_type: setting.instance_type.clone(),
@@ -206,49 +166,33 @@ impl Edits {
 
     /// The added, missing and pasted variables. A secret stays one, and an empty value does not replace it.
     fn additions(&self, known: &[SettingView]) -> PageResult<Vec<SettingChange>> {
-        let pasted = dotenv::parse(&self.text("text"))
-            .map_err(invalid)?
-            .variables
-            .into_iter();
-        let mut all: Vec<_> = pasted
-            .map(|(name, value)| (name, None, value, "are_secrets"))
-            .collect();
+        let pasted = dotenv::parse(&self.text("text")).map_err(invalid)?.variables.into_iter();
+        let mut all: Vec<_> = pasted.map(|(name, value)| (name, None, value, "are_secrets")).collect();
         for key in self.0.keys() {
             if let Some(name) = key.strip_prefix("missing:") {
                 all.push((parse(name)?, None, self.text(key), "secret"));
             }
         }
-        let is_untouched =
-            self.text("value").is_empty() && self.text("name") == self.text("suggested");
+        let is_untouched = self.text("value").is_empty() && self.text("name") == self.text("suggested");
         if let Some(name) = non_empty(&self.text("name"))
             && !is_untouched
         {
-            let instance_type = non_empty(&self.text("instance_type"))
-                .map(parse)
-                .transpose()?;
+            let instance_type = non_empty(&self.text("instance_type")).map(parse).transpose()?;
             all.push((parse(name)?, instance_type, self.text("value"), "secret"));
         } else if !self.text("value").is_empty() {
             return Err(invalid("the new variable has no name"));
         }
-        let changes = all
-            .into_iter()
-            .filter_map(|(name, instance_type, value, checkbox)| {
-                let is_same = |setting: &&SettingView| {
-                    setting.name == name && setting.instance_type == instance_type
-                };
-                let was_secret = known
-                    .iter()
-                    .find(is_same)
-                    .is_some_and(|setting| setting.value.is_none());
-                let is_secret =
-                    was_secret || self.0.contains_key(checkbox) || is_secret_name(name.as_str());
-                (!was_secret || !value.is_empty()).then(|| SettingChange {
-                    name,
-                    instance_type,
-                    value: Some(Secret::new(value)),
-                    is_secret,
-                })
-            });
+        let changes = all.into_iter().filter_map(|(name, instance_type, value, checkbox)| {
+            let is_same = |setting: &&SettingView| setting.name == name && setting.instance_type == instance_type;
+            let was_secret = known.iter().find(is_same).is_some_and(|setting| setting.value.is_none());
+            let is_secret = was_secret || self.0.contains_key(checkbox) || is_secret_name(name.as_str());
+            (!was_secret || !value.is_empty()).then(|| SettingChange {
+                name,
+                instance_type,
+                value: Some(Secret::new(value)),
+                is_secret,
+            })
+        });
         Ok(changes.collect())
     }
 }

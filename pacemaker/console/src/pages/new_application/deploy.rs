@@ -19,8 +19,7 @@ use serde::Deserialize;
 use super::{ANSWER, Source, plan, repository};
 use crate::api_calls::{PageResult, Visitor};
 use crate::commands::{
-    ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, collect, read_upload,
-    respond,
+    ByteStream, CommandFailure, CommandResult, Outcome, Step, bytes_of, collect, read_upload, respond,
 };
 use crate::fields::{invalid, optional, parse};
 use crate::page::EMPTY;
@@ -57,23 +56,16 @@ pub(in crate::pages) struct Submission {
     pub(super) values: FormValues,
 }
 
-pub(super) async fn deploy(
-    mut visitor: Visitor,
-    Path(source): Path<Source>,
-    body: Body,
-) -> PageResult<Response> {
+pub(super) async fn deploy(mut visitor: Visitor, Path(source): Path<Source>, body: Body) -> PageResult<Response> {
     let (values, file): (FormValues, _) = read_upload(body).await?;
     let name = ApplicationName::parse(values.get("application"));
     let mut form = Submission {
         source,
-        name: name
-            .map_err(|error| invalid(format!("This is not a valid application name: {error}")))?,
+        name: name.map_err(|error| invalid(format!("This is not a valid application name: {error}")))?,
         workspace: parse(values.get("workspace"))?,
         values,
     };
-    form.values
-        .get("confirms")
-        .clone_into(&mut visitor.consent.confirms);
+    form.values.get("confirms").clone_into(&mut visitor.consent.confirms);
     Ok(respond(&visitor.clone(), async move {
         form.add_earlier_corrections(&visitor).await?;
         match form.run(&visitor, file).await {
@@ -96,10 +88,7 @@ pub(super) struct Deployed {
 
 impl Submission {
     pub(super) fn filter(&self) -> ApplicationFilter {
-        ApplicationFilter {
-            workspace: Some(self.workspace.clone()),
-            name: Some(self.name.to_string()),
-        }
+        ApplicationFilter { workspace: Some(self.workspace.clone()), name: Some(self.name.to_string()) }
     }
 
     /// A command in the form's workspace.
@@ -111,10 +100,7 @@ impl Submission {
         let existing = visitor.get(&LIST, (), &self.filter()).await?.pop();
         self.check(existing.as_ref().is_some_and(|view| view.current.is_some()))?;
         if self.values.has("plan") {
-            let story = visitor
-                .ask_pm::<Deployed>(self.command(visitor, file).await?)
-                .await?
-                .story;
+            let story = visitor.ask_pm::<Deployed>(self.command(visitor, file).await?).await?.story;
             return Ok(Outcome::Show(self.show_plan(&story, &EMPTY)));
         } else if !self.values.has("update") {
             self.store_overrides(visitor).await?;
@@ -138,10 +124,7 @@ impl Submission {
                 ended = &mut work => Some(ended.map_err(invalid)?),
                 Ok(()) = changes.changed() => None,
             };
-            let begun = self
-                .newest_deployment(visitor)
-                .await?
-                .filter(|job| Some(*job) > before);
+            let begun = self.newest_deployment(visitor).await?.filter(|job| Some(*job) > before);
             let job = match ended {
                 Some(Err(failure)) => Some(failure.job.ok_or(failure)?),
                 Some(Ok(deployed)) if deployed.job.or(begun).is_none() => {
@@ -161,25 +144,15 @@ impl Submission {
 
     /// The newest job that has brought new code from where this form does. Others are not the form's own.
     async fn newest_deployment(&self, visitor: &Visitor) -> PageResult<Option<JobId>> {
-        let (views, rights) = (
-            visitor.get(&LIST, (), &self.filter()).await?,
-            visitor.rights().await?,
-        );
-        let Some((view, release)) = views
-            .first()
-            .and_then(|view| Some((view, view.versions.first()?)))
-        else {
+        let (views, rights) = (visitor.get(&LIST, (), &self.filter()).await?, visitor.rights().await?);
+        let Some((view, release)) = views.first().and_then(|view| Some((view, view.versions.first()?))) else {
             return Ok(None);
         };
-        let is_own =
-            self.source == Source::Repository || release.by.as_deref() == Some(rights.name());
+        let is_own = self.source == Source::Repository || release.by.as_deref() == Some(rights.name());
         if !is_own || release.repeats.is_some() {
             return Ok(None);
         }
-        let filter = JobFilter {
-            application: Some(view.id),
-            ..JobFilter::default()
-        };
+        let filter = JobFilter { application: Some(view.id), ..JobFilter::default() };
         let mut jobs = visitor.get(&jobs::LIST, (), &filter).await?.into_iter();
         let job = jobs.find(|job| job.version == release.id && job.created == release.created);
         Ok(job.map(|job| job.id))
@@ -191,11 +164,7 @@ impl Submission {
             return Ok(ApplicationDocument::default());
         }
         let document = visitor.get(&EXPORT, (), &self.filter()).await?;
-        Ok(document
-            .applications
-            .into_values()
-            .next()
-            .unwrap_or_default())
+        Ok(document.applications.into_values().next().unwrap_or_default())
     }
 
     /// Fills the corrections that the form does not have yet with those of an earlier attempt.
@@ -203,20 +172,9 @@ impl Submission {
         // A running application's name is refused, and its overrides must not stay in the form.
         let views = visitor.get(&LIST, (), &self.filter()).await?;
         if self.is_correctable() && views.iter().all(|view| view.current.is_none()) {
-            let overrides = self
-                .definition(visitor)
-                .await?
-                .set
-                .remove(&parse(WEB)?)
-                .unwrap_or_default();
-            for (key, value) in overrides
-                .into_iter()
-                .filter(|(key, _)| CORRECTIONS.contains(&key.as_str()))
-            {
-                self.values
-                    .0
-                    .entry(key)
-                    .or_insert_with(|| typed_command(&value));
+            let overrides = self.definition(visitor).await?.set.remove(&parse(WEB)?).unwrap_or_default();
+            for (key, value) in overrides.into_iter().filter(|(key, _)| CORRECTIONS.contains(&key.as_str())) {
+                self.values.0.entry(key).or_insert_with(|| typed_command(&value));
             }
         }
         Ok(())
@@ -224,19 +182,10 @@ impl Submission {
 
     /// The warnings to confirm, or a failure with the fields that may correct it.
     fn explain(&self, failure: &CommandFailure) -> Outcome {
-        let story = JobStory {
-            comparison: failure.comparison.clone(),
-            ..JobStory::default()
-        };
+        let story = JobStory { comparison: failure.comparison.clone(), ..JobStory::default() };
         Outcome::Show(if !story.comparison.is_empty() {
-            self.show_plan(
-                &story,
-                &html! { p { "Nothing is deployed until you confirm this." } },
-            )
-        } else if self.is_correctable()
-            && !failure.code.is_empty()
-            && failure.code != FetchError::ACCESS_REFUSED
-        {
+            self.show_plan(&story, &html! { p { "Nothing is deployed until you confirm this." } })
+        } else if self.is_correctable() && !failure.code.is_empty() && failure.code != FetchError::ACCESS_REFUSED {
             self.show_plan(&story, &failure.render())
         } else {
             // Corrections that were typed stay.
@@ -250,8 +199,7 @@ impl Submission {
     }
 
     fn show_plan(&self, story: &JobStory, first: &Markup) -> Markup {
-        let has_changes =
-            self.values.has("update") || story.comparison.iter().any(Difference::needs_consent);
+        let has_changes = self.values.has("update") || story.comparison.iter().any(Difference::needs_consent);
         html! {
             (first)
             section .card {
@@ -269,11 +217,7 @@ impl Submission {
     /// The command that deploys, or shows the plan.
     async fn command(&self, visitor: &Visitor, file: ByteStream) -> PageResult<Step> {
         let (values, name) = (&self.values, self.name.as_str());
-        let mode = if values.has("plan") {
-            "--dry-run"
-        } else {
-            "--yes"
-        };
+        let mode = if values.has("plan") { "--dry-run" } else { "--yes" };
         // Only files can have a manifest with another name.
         let deploy_files = |files| {
             let step = self.step(&["deploy", mode]).option("as", name);
@@ -286,14 +230,10 @@ impl Submission {
             Source::Repository => repository::plan(self),
             Source::Catalog => {
                 let mut step = self.step(&["install", mode]).option("name", name);
-                step.arguments
-                    .extend(values.has("update").then(|| "--update".to_owned()));
-                let answers = values.0.iter().filter_map(|(key, answer)| {
-                    Some(format!("{}={answer}", key.strip_prefix(ANSWER)?))
-                });
-                answers
-                    .fold(step, |step, answer| step.option("set", &answer))
-                    .operands(&[values.get("recipe")])
+                step.arguments.extend(values.has("update").then(|| "--update".to_owned()));
+                let answers =
+                    values.0.iter().filter_map(|(key, answer)| Some(format!("{}={answer}", key.strip_prefix(ANSWER)?)));
+                answers.fold(step, |step, answer| step.option("set", &answer)).operands(&[values.get("recipe")])
             }
             Source::Image => self
                 .step(&["deploy", mode])
@@ -304,9 +244,7 @@ impl Submission {
             Source::Compose => deploy_files(compose_project(values.get("text"))?),
             Source::Archive => deploy_files(file),
             Source::Template => {
-                let create = self
-                    .step(&["app", "new"])
-                    .option("from", values.get("template"));
+                let create = self.step(&["app", "new"]).option("from", values.get("template"));
                 let created = visitor.run_pm(create.operands(&[name])).await?;
                 deploy_files(bytes_of(collect(created).await?))
             }
@@ -316,9 +254,7 @@ impl Submission {
     /// Refuses a form that would replace a running application by accident, or that `pm` would misread.
     fn check(&self, is_running: bool) -> PageResult<()> {
         if is_running && !self.values.has("update") {
-            Err(invalid(
-                "This workspace already has an application with this name. Change it on its own pages.",
-            ))
+            Err(invalid("This workspace already has an application with this name. Change it on its own pages."))
         } else if self.source == Source::Image && !self.values.get("image").contains(':') {
             Err(invalid("Add the tag of the image, as in `nginx:1.27`."))
         } else {
@@ -332,15 +268,9 @@ impl Submission {
         let mut wanted = before.clone();
         let overrides = wanted.set.entry(parse(WEB)?).or_default();
         // An image gets its port with the deployment.
-        for key in ["command", "port"]
-            .into_iter()
-            .filter(|key| (*key, self.source) != ("port", Source::Image))
-        {
+        for key in ["command", "port"].into_iter().filter(|key| (*key, self.source) != ("port", Source::Image)) {
             overrides.remove(key);
-            overrides.extend(
-                optional(self.values.get(key))
-                    .map(|value| (key.to_owned(), stored_command(&value))),
-            );
+            overrides.extend(optional(self.values.get(key)).map(|value| (key.to_owned(), stored_command(&value))));
         }
         wanted.set.retain(|_, values| !values.is_empty());
         if wanted == before {
@@ -348,9 +278,7 @@ impl Submission {
         }
         let request = ApplyRequest {
             workspace: self.workspace.clone(),
-            document: Document {
-                applications: BTreeMap::from([(self.name.clone(), wanted)]),
-            },
+            document: Document { applications: BTreeMap::from([(self.name.clone(), wanted)]) },
             prune: true,
         };
         visitor.change(&APPLY, (), &request).await.map(drop)
@@ -367,10 +295,8 @@ impl Submission {
             let create = self.step(&["service", "create"]);
             create.option("plugin", &plugin).operands(&[name, "db"])
         });
-        let versions = optional(values.get("versions")).map(|versions| {
-            self.step(&["env", "set"])
-                .operands(&[name, &format!("{VERSIONS}={versions}")])
-        });
+        let versions = optional(values.get("versions"))
+            .map(|versions| self.step(&["env", "set"]).operands(&[name, &format!("{VERSIONS}={versions}")]));
         for step in [variables, database, versions].into_iter().flatten() {
             visitor.ask_pm::<serde_json::Value>(step).await?;
         }
@@ -383,8 +309,6 @@ fn compose_project(text: &str) -> PageResult<ByteStream> {
     let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
     header.set_size(text.len() as u64);
     header.set_mode(0o644);
-    archive
-        .append_data(&mut header, "compose.yml", text.as_bytes())
-        .map_err(invalid)?;
+    archive.append_data(&mut header, "compose.yml", text.as_bytes()).map_err(invalid)?;
     archive.into_inner().map(bytes_of).map_err(invalid)
 }

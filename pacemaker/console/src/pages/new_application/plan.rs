@@ -62,9 +62,7 @@ pub(in crate::pages) fn notes(items: &[PlanItem], application: Option<Applicatio
 /// The fields for what a row lacks, or has wrong.
 fn corrections(topic: PlanTopic, form: &Submission) -> Markup {
     let typed = |label, name| field(label, name).value(form.values.get(name));
-    let databases = KINDS
-        .iter()
-        .filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
+    let databases = KINDS.iter().filter_map(|kind| Some((kind.plugin, kind.database.as_ref()?.title)));
     html! {
         @match topic {
             PlanTopic::Language if ![Source::Compose, Source::Image].contains(&form.source) => {

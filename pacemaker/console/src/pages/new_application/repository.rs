@@ -64,16 +64,12 @@ fn task(values: &FormValues) -> FetchTask {
     FetchTask {
         url: values.get("url").to_owned(),
         branch: text("branch"),
-        folder: ProjectFolder {
-            directory: text("directory"),
-            manifest: text("manifest"),
-        },
+        folder: ProjectFolder { directory: text("directory"), manifest: text("manifest") },
         keys: Keys {
             user: text("user"),
             password: text("password").map(Secret::new),
             // A key must end with a line break, which forms remove.
-            private_key: text("private_key")
-                .map(|key| Secret::new(format!("{}\n", key.replace("\r\n", "\n")))),
+            private_key: text("private_key").map(|key| Secret::new(format!("{}\n", key.replace("\r\n", "\n")))),
             known_hosts: text("known_hosts"),
         },
         forge: None,
@@ -83,10 +79,7 @@ fn task(values: &FormValues) -> FetchTask {
 /// The command that shows the plan.
 pub(super) fn plan(form: &Submission) -> Step {
     let input = bytes_of(serde_json::json!(task(&form.values)).to_string());
-    let step = form.step(&["git", "plan"]).option(
-        "assume-command",
-        &stored_command(form.values.get("command")),
-    );
+    let step = form.step(&["git", "plan"]).option("assume-command", &stored_command(form.values.get("command")));
     step.operands(&[form.name.as_str()]).reading(input)
 }
 
@@ -117,30 +110,17 @@ pub(super) async fn connection(
 }
 
 /// Connects a repository, and waits until the cluster has deployed it.
-pub(super) async fn deploy(
-    visitor: Visitor,
-    request: ConnectRepository,
-    is_new: bool,
-) -> CommandResult<Deployed> {
+pub(super) async fn deploy(visitor: Visitor, request: ConnectRepository, is_new: bool) -> CommandResult<Deployed> {
     let connected = visitor.change(&CONNECT, (), &request).await?;
     if connected.keeps_release {
-        return Ok(Deployed {
-            keeps_release: true,
-            ..Deployed::default()
-        });
+        return Ok(Deployed { keeps_release: true, ..Deployed::default() });
     }
     let id = connected.view.application;
     visitor.change(&FETCH, id, &()).await?;
     let Some(failure) = await_fetch(&visitor, id).await? else {
         return Ok(Deployed::default());
     };
-    if is_new
-        && visitor
-            .get(&APPLICATION, id, &NoQuery {})
-            .await?
-            .versions
-            .is_empty()
-    {
+    if is_new && visitor.get(&APPLICATION, id, &NoQuery {}).await?.versions.is_empty() {
         // This deletes the application that was just created, unless it has corrections.
         visitor.change(&DISCONNECT, id, &()).await?;
     }
@@ -155,28 +135,22 @@ async fn await_fetch(visitor: &Visitor, id: ApplicationId) -> PageResult<Option<
         let repository = visitor.get(&VIEW, id, &NoQuery {}).await?;
         let is_branch = |source: &String| !source.starts_with('#');
         if !repository.waiting.iter().any(is_branch) {
-            let last = repository
-                .fetches
-                .into_iter()
-                .rfind(|fetch| is_branch(&fetch.source));
+            let last = repository.fetches.into_iter().rfind(|fetch| is_branch(&fetch.source));
             return Ok(last.and_then(|fetch| fetch.error()));
         } else if changes.changed().await.is_err() {
-            return Err(invalid(
-                "the pacemaker is stopping, but the deployment continues",
-            ));
+            return Err(invalid("the pacemaker is stopping, but the deployment continues"));
         }
     }
 }
 
 /// The reason why a commit was not deployed, with advice that fits the console.
 pub(in crate::pages) fn reason(error: &FetchError) -> CommandFailure {
-    let credentials = "enter the credentials under “Private repository”, or renew them on the application's Repository tab.";
+    let credentials =
+        "enter the credentials under “Private repository”, or renew them on the application's Repository tab.";
     CommandFailure {
         code: error.code.clone(),
         why: error.why.trim_start_matches("fatal: ").to_owned(),
-        next: (error.code == FetchError::ACCESS_REFUSED)
-            .then(|| credentials.to_owned())
-            .or_else(|| error.next.clone()),
+        next: (error.code == FetchError::ACCESS_REFUSED).then(|| credentials.to_owned()).or_else(|| error.next.clone()),
         output: error.output.clone(),
         job: error.job,
         ..CommandFailure::default()
@@ -184,11 +158,7 @@ pub(in crate::pages) fn reason(error: &FetchError) -> CommandFailure {
 }
 
 /// A new secret for webhooks; none if the repository is already connected, so that its webhook keeps working.
-async fn hook_secret(
-    visitor: &Visitor,
-    existing: Option<&ApplicationView>,
-    url: &str,
-) -> PageResult<Option<Secret>> {
+async fn hook_secret(visitor: &Visitor, existing: Option<&ApplicationView>, url: &str) -> PageResult<Option<Secret>> {
     if let Some(view) = existing {
         match visitor.get(&VIEW, view.id, &NoQuery {}).await {
             Ok(repository) if repository.url == url => return Ok(None),
@@ -196,7 +166,5 @@ async fn hook_secret(
             Ok(_) | Err(_) => {}
         }
     }
-    session::new_secret()
-        .map(Some)
-        .map_err(|error| random_error(&error))
+    session::new_secret().map(Some).map_err(|error| random_error(&error))
 }

@@ -60,37 +60,24 @@ struct Overload {
 
 impl Scaler {
     /// The quantity that a type should have, and why; none to leave it as it is.
-    pub fn decide(
-        &mut self,
-        scaled: &ScaledType,
-        demand: Demand,
-        now: Timestamp,
-    ) -> Option<(u32, String)> {
+    pub fn decide(&mut self, scaled: &ScaledType, demand: Demand, now: Timestamp) -> Option<(u32, String)> {
         let (scale, quantity) = (&scaled.scale, scaled.quantity);
         if quantity == 0 && scale.min > 0 {
             // A user has stopped it.
             return None;
         }
         if scale.clamp_quantity(quantity) != quantity {
-            return Some((
-                scale.clamp_quantity(quantity),
-                "it was outside of this range".to_owned(),
-            ));
+            return Some((scale.clamp_quantity(quantity), "it was outside of this range".to_owned()));
         }
-        let since = self
-            .steady
-            .filter(|(known, _)| *known == (quantity, scaled.asleep))
-            .map_or(now, |(_, since)| since);
+        let since =
+            self.steady.filter(|(known, _)| *known == (quantity, scaled.asleep)).map_or(now, |(_, since)| since);
         self.steady = (scaled.running >= quantity).then_some(((quantity, scaled.asleep), since));
         // Starting processes use the processor, and requests wait for them.
         let is_steady = self.steady.is_some() && now.since(since) > WINDOW;
         let needed_at = |percent| {
             needed_quantity(
                 scaled,
-                Demand {
-                    cpu_milli: if is_steady { demand.cpu_milli } else { 0 },
-                    ..demand
-                },
+                Demand { cpu_milli: if is_steady { demand.cpu_milli } else { 0 }, ..demand },
                 percent,
             )
         };
@@ -98,50 +85,26 @@ impl Scaler {
         let (mut wanted, mut reason) = needed_at(FULL_PERCENT);
         if is_slow && is_steady {
             let expires = now.after(Span(scale.cooldown.0.saturating_mul(OVERLOAD_COOLDOWNS)));
-            self.overload = Some(Overload {
-                requests: demand.requests,
-                instances: quantity,
-                expires,
-            });
+            self.overload = Some(Overload { requests: demand.requests, instances: quantity, expires });
             let increased = quantity.saturating_add(quantity.div_ceil(2));
             if increased > wanted {
-                (wanted, reason) = (
-                    increased,
-                    format!("5 % of its requests took {} or longer", demand.latency),
-                );
+                (wanted, reason) = (increased, format!("5 % of its requests took {} or longer", demand.latency));
             }
         }
         if is_slow && is_steady || needed_at(GROW_PERCENT).0 > quantity {
             self.low_demand = None;
             return Some((wanted, reason));
         }
-        self.overload
-            .take_if(|last| now > last.expires && demand.requests < last.requests / 2);
+        self.overload.take_if(|last| now > last.expires && demand.requests < last.requests / 2);
         let for_latency = self.overload.map_or(0, |last| {
-            instances_for(
-                demand.requests.saturating_mul(last.instances.into()),
-                last.requests,
-                SHRINK_PERCENT,
-            )
+            instances_for(demand.requests.saturating_mul(last.instances.into()), last.requests, SHRINK_PERCENT)
         });
-        let enough = needed_quantity(scaled, demand, SHRINK_PERCENT)
-            .0
-            .max(for_latency)
-            .max(scale.min);
-        self.shrink(
-            scaled,
-            (enough < quantity && !is_slow && !demand.is_partial).then_some(enough),
-            now,
-        )
+        let enough = needed_quantity(scaled, demand, SHRINK_PERCENT).0.max(for_latency).max(scale.min);
+        self.shrink(scaled, (enough < quantity && !is_slow && !demand.is_partial).then_some(enough), now)
     }
 
     /// Takes a step down if fewer instances have been `enough` for a whole cooldown.
-    fn shrink(
-        &mut self,
-        scaled: &ScaledType,
-        enough: Option<u32>,
-        now: Timestamp,
-    ) -> Option<(u32, String)> {
+    fn shrink(&mut self, scaled: &ScaledType, enough: Option<u32>, now: Timestamp) -> Option<(u32, String)> {
         let (since, peak) = self.low_demand.take().unwrap_or((now, 0));
         let (peak, cooldown) = (peak.max(enough?), scaled.scale.cooldown);
         if now.since(since) < cooldown {
@@ -149,59 +112,36 @@ impl Scaler {
             return None;
         }
         let step = scaled.quantity.div_ceil(SHRINK_DIVISOR);
-        Some((
-            peak.max(scaled.quantity.saturating_sub(step)),
-            format!("{peak} would have been enough for {cooldown}"),
-        ))
+        Some((peak.max(scaled.quantity.saturating_sub(step)), format!("{peak} would have been enough for {cooldown}")))
     }
 }
 
 /// True if requests are slow and overlap. More instances would not help a single slow request.
 fn is_slow(scaled: &ScaledType, demand: Demand) -> bool {
     let overlap = demand.requests.saturating_mul(demand.latency.0) / 1000;
-    scaled
-        .scale
-        .latency
-        .is_some_and(|peak| demand.latency > peak)
-        && overlap > u64::from(scaled.running)
+    scaled.scale.latency.is_some_and(|peak| demand.latency > peak) && overlap > u64::from(scaled.running)
 }
 
 /// The instances for a demand if each gets this share of its load, and the measurement that decides.
 fn needed_quantity(scaled: &ScaledType, demand: Demand, percent: u64) -> (u32, String) {
     let scale = &scaled.scale;
-    let cpu = scale
-        .cpu
-        .map(|share| u64::from(share).saturating_mul(scaled.cpu_milli.into()) / 100);
+    let cpu = scale.cpu.map(|share| u64::from(share).saturating_mul(scaled.cpu_milli.into()) / 100);
     let loads = [
-        (
-            scale.requests.map(u64::from),
-            demand.requests,
-            format!("it got {} requests per second", demand.requests),
-        ),
-        (
-            cpu,
-            demand.cpu_milli,
-            format!("it used {} % of a core", demand.cpu_milli / 10),
-        ),
+        (scale.requests.map(u64::from), demand.requests, format!("it got {} requests per second", demand.requests)),
+        (cpu, demand.cpu_milli, format!("it used {} % of a core", demand.cpu_milli / 10)),
         (
             scale.url.as_ref().map(|_| scale.backlog.into()),
             demand.backlog,
             format!("{} tasks were waiting", demand.backlog),
         ),
     ];
-    let needs = loads
-        .into_iter()
-        .filter_map(|(load, total, reason)| Some((instances_for(total, load?, percent), reason)));
+    let needs =
+        loads.into_iter().filter_map(|(load, total, reason)| Some((instances_for(total, load?, percent), reason)));
     needs.max().unwrap_or_default()
 }
 
 fn instances_for(total: u64, load: u64, percent: u64) -> u32 {
-    u32::try_from(
-        total
-            .saturating_mul(100)
-            .div_ceil(load.max(1).saturating_mul(percent)),
-    )
-    .unwrap_or(u32::MAX)
+    u32::try_from(total.saturating_mul(100).div_ceil(load.max(1).saturating_mul(percent))).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

@@ -94,8 +94,7 @@ impl State {
             // While an instance moves, the older one has the data.
             let placed = placed.min_by_key(|own| (!own.assigned, own.id));
             let mut gone = application.gone.iter();
-            let gone =
-                gone.rfind(|own| own.version == current.number && own.instance_type == *name);
+            let gone = gone.rfind(|own| own.version == current.number && own.instance_type == *name);
             let gone = gone.map(|own| (own.id, own.node));
             placed.map(|own| (own.id, own.node)).or(gone)
         });
@@ -149,8 +148,7 @@ impl Transition<'_> {
         let target = self.state.jobs.get(job)?.target();
         let application = self.state.applications.get(&target.application)?;
         let next = application.versions.get(&target.version)?;
-        let (paths, version, writers) =
-            self.state.found_data(application, next, results.clone())?;
+        let (paths, version, writers) = self.state.found_data(application, next, results.clone())?;
         let (preferred, node, _) = *writers.first()?;
         let has_choice = writers.len() > 1;
         let found = keep::describe_found(&paths, &[]);

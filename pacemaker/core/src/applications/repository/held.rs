@@ -42,12 +42,7 @@ fn unreadable(repository: &Repository, name: &str) -> Option<HeldCommit> {
         next = format!("`pm repository fetch {name}` tries to deploy now, without checks");
         HoldCause::Unreadable
     };
-    Some(HeldCommit {
-        commit: None,
-        cause,
-        reason,
-        next: Some(next),
-    })
+    Some(HeldCommit { commit: None, cause, reason, next: Some(next) })
 }
 
 fn held_back(application: &Application, repository: &Repository, name: &str) -> Option<HeldCommit> {
@@ -62,15 +57,10 @@ fn held_back(application: &Application, repository: &Repository, name: &str) -> 
     }
     let mut next = format!("`pm repository fetch {name}` deploys it anyway");
     let (cause, reason) = match verdict {
-        Verdict::Wait(names) if names.is_empty() => {
-            (Waiting, "is waiting for its first check".to_owned())
-        }
+        Verdict::Wait(names) if names.is_empty() => (Waiting, "is waiting for its first check".to_owned()),
         Verdict::Wait(names) => (Waiting, format!("is waiting for its checks: {names}")),
         Verdict::Failed(names) => (FailedChecks, format!("has failed its checks: {names}")),
-        Verdict::TimedOut(names) => (
-            FailedChecks,
-            format!("has checks that did not end within two hours: {names}"),
-        ),
+        Verdict::TimedOut(names) => (FailedChecks, format!("has checks that did not end within two hours: {names}")),
         Verdict::Unchecked => {
             let connect = connect_command(repository, name, &repository.url);
             next += &format!("; if you have removed CI, run `{connect} --wait-for-checks=false`");
@@ -88,19 +78,10 @@ fn held_back(application: &Application, repository: &Repository, name: &str) -> 
         }
         Verdict::Deploy => (FailedDeployment, "could not be deployed".to_owned()),
     };
-    Some(HeldCommit {
-        reason: format!("commit {commit:.7} {reason}"),
-        commit: Some(commit),
-        cause,
-        next: Some(next),
-    })
+    Some(HeldCommit { reason: format!("commit {commit:.7} {reason}"), commit: Some(commit), cause, next: Some(next) })
 }
 
-fn failed_deployment(
-    application: &Application,
-    repository: &Repository,
-    name: &str,
-) -> Option<HeldCommit> {
+fn failed_deployment(application: &Application, repository: &Repository, name: &str) -> Option<HeldCommit> {
     let (error, head) = (repository.last_error()?, repository.watch.head.as_ref());
     if head.is_some_and(|head| application.is_live(&head.commit)) {
         return None;
@@ -157,8 +138,7 @@ impl Application {
         self.current_version().is_some_and(|live| {
             let (revision, deployed) = (live.revision.as_ref(), self.deployed_commit());
             revision.is_some_and(|revision| revision.commit == commit && !revision.is_changed)
-                || deployed
-                    .is_some_and(|last| last.commit == commit && last.release == live.revision)
+                || deployed.is_some_and(|last| last.commit == commit && last.release == live.revision)
         })
     }
 

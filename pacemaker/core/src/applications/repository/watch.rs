@@ -86,10 +86,7 @@ impl LogCommand for RecordLook {
         // The branch may return to a commit that was rolled back before the fetch begins.
         let is_overruled = commit.iter().any(|commit| application.is_overruled(commit));
         let is_pinned = watch.waits_for_checks || (self.findings.is_some() && is_overruled);
-        if let Some(repository) = change
-            .application(self.application)
-            .and_then(|known| known.repository.as_mut())
-        {
+        if let Some(repository) = change.application(self.application).and_then(|known| known.repository.as_mut()) {
             let fetch = commit.map(|commit| PendingFetch {
                 asked: index,
                 branch: None,
@@ -106,18 +103,12 @@ impl LogCommand for RecordLook {
 
 impl State {
     /// Judges a look at an application's repository. None if it changes nothing, as most looks do.
-    pub fn judge_look(
-        &self,
-        id: ApplicationId,
-        look: &FinishedLook,
-        now: Timestamp,
-    ) -> Option<RecordLook> {
+    pub fn judge_look(&self, id: ApplicationId, look: &FinishedLook, now: Timestamp) -> Option<RecordLook> {
         let (application, result) = (self.applications.get(&id)?, &look.result);
         let watch = &application.repository.as_ref()?.watch;
         let remembers = self.supports(Feature::HeldCommits);
         let mut findings = watch.findings.clone();
-        findings.has_checks =
-            watch.expects_checks() || result.is_parent_held || result.checks != Checks::default();
+        findings.has_checks = watch.expects_checks() || result.is_parent_held || result.checks != Checks::default();
         let outcome = if let (None, Some(commit)) = (&result.error, &result.commit) {
             findings.renamed_to = result.renamed_to.as_deref().map(truncate_message);
             let known = watch.head.as_ref().filter(|head| head.commit == *commit);
@@ -178,11 +169,7 @@ impl RecordLook {
                 watch.head = Some(Head {
                     commit: commit.clone(),
                     seen: known.map_or(now, |head| head.seen),
-                    verdict: if is_new {
-                        verdict.clone()
-                    } else {
-                        Verdict::Deploy
-                    },
+                    verdict: if is_new { verdict.clone() } else { Verdict::Deploy },
                 });
                 (watch.is_asked, watch.failing) = (false, None);
             }
@@ -192,21 +179,12 @@ impl RecordLook {
 }
 
 fn has_seen(application: &Application, commit: &str) -> bool {
-    let fetches = application
-        .repository
-        .iter()
-        .flat_map(|repository| &repository.fetches);
-    let fetched = fetches
-        .filter(|fetch| fetch.pull_request == BRANCH)
-        .map(|fetch| &fetch.fetched.revision);
-    let released = application
-        .versions
-        .values()
-        .map(|version| &version.revision);
+    let fetches = application.repository.iter().flat_map(|repository| &repository.fetches);
+    let fetched = fetches.filter(|fetch| fetch.pull_request == BRANCH).map(|fetch| &fetch.fetched.revision);
+    let released = application.versions.values().map(|version| &version.revision);
     let mut revisions = fetched.chain(released).flatten();
     let last = application.deployed_commit();
-    revisions.any(|revision| revision.commit == commit)
-        || last.is_some_and(|last| last.commit == commit)
+    revisions.any(|revision| revision.commit == commit) || last.is_some_and(|last| last.commit == commit)
 }
 
 impl LogCommand for RecordHook {
@@ -217,10 +195,7 @@ impl LogCommand for RecordHook {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        if let Some(repository) = change
-            .application(self.application)
-            .and_then(|known| known.repository.as_mut())
-        {
+        if let Some(repository) = change.application(self.application).and_then(|known| known.repository.as_mut()) {
             repository.watch.hook_forge = Some(self.forge);
             repository.watch.hook_url = Some(self.url.clone());
         }
@@ -240,9 +215,7 @@ impl Watch {
             return ForgeAction::FindCommit;
         }
         let head = self.head.as_ref();
-        let settled = head.filter(|head| {
-            !self.is_asked && matches!(head.verdict, Verdict::Deploy | Verdict::Earlier)
-        });
+        let settled = head.filter(|head| !self.is_asked && matches!(head.verdict, Verdict::Deploy | Verdict::Earlier));
         let except = settled.map(|head| head.commit.clone());
         ForgeAction::ReadChecks { except }
     }
@@ -250,15 +223,12 @@ impl Watch {
     /// True if the branch is known to have checks. Older programs recorded only the last verdict.
     fn expects_checks(&self) -> bool {
         let verdict = self.head.as_ref().map(|head| &head.verdict);
-        self.findings.has_checks
-            || matches!(verdict, Some(Verdict::Failed(_) | Verdict::TimedOut(_)))
+        self.findings.has_checks || matches!(verdict, Some(Verdict::Failed(_) | Verdict::TimedOut(_)))
     }
 
     /// True once the looks have failed for too long.
     pub(crate) fn has_failed(&self, now: Timestamp) -> bool {
-        self.failing
-            .as_ref()
-            .is_some_and(|(since, _)| now.since(*since) >= FAILURE_TOLERATED)
+        self.failing.as_ref().is_some_and(|(since, _)| now.since(*since) >= FAILURE_TOLERATED)
     }
 }
 
@@ -266,23 +236,13 @@ impl Repository {
     /// Remembers the commit of a fetch of the branch, whatever became of it. If the fetch got none, as when the forge
     /// was down, the next look finds the commit again.
     pub(super) fn note_fetch(&mut self, fetched: &Fetched, seen: Timestamp, index: Generation) {
-        let earlier = self
-            .fetches
-            .iter()
-            .rev()
-            .filter(|fetch| fetch.pull_request == BRANCH);
-        let failures = earlier
-            .take_while(|fetch| fetch.fetched.revision.is_none())
-            .count();
+        let earlier = self.fetches.iter().rev().filter(|fetch| fetch.pull_request == BRANCH);
+        let failures = earlier.take_while(|fetch| fetch.fetched.revision.is_none()).count();
         let watch = &mut self.watch;
         match &fetched.revision {
             Some(revision) => {
                 let (commit, verdict) = (revision.commit.clone(), Verdict::Deploy);
-                watch.head = Some(Head {
-                    commit,
-                    seen,
-                    verdict,
-                });
+                watch.head = Some(Head { commit, seen, verdict });
                 (watch.failing, watch.changed) = (None, index);
             }
             None if failures < FETCH_RETRIES => watch.head = None,
@@ -318,25 +278,14 @@ impl Repository {
 
     /// Only what the user has chosen.
     pub(crate) fn settings(&self) -> Self {
-        let watch = Watch {
-            polls: self.watch.polls,
-            waits_for_checks: self.watch.waits_for_checks,
-            ..Watch::default()
-        };
-        Self {
-            wanted: BTreeMap::new(),
-            fetches: Vec::new(),
-            watch,
-            ..self.clone()
-        }
+        let watch =
+            Watch { polls: self.watch.polls, waits_for_checks: self.watch.waits_for_checks, ..Watch::default() };
+        Self { wanted: BTreeMap::new(), fetches: Vec::new(), watch, ..self.clone() }
     }
 
     /// The error of the branch's last fetch, if that failed.
     pub fn last_error(&self) -> Option<&FetchError> {
         let mut fetches = self.fetches.iter();
-        fetches
-            .rfind(|fetch| fetch.pull_request == BRANCH)?
-            .error
-            .as_ref()
+        fetches.rfind(|fetch| fetch.pull_request == BRANCH)?.error.as_ref()
     }
 }

@@ -21,15 +21,9 @@ impl State {
         instance_type: &InstanceTypeSpec,
     ) -> Route {
         let mut route = self.route_with_files(application, version, instance_type);
-        route
-            .rules
-            .redirects
-            .clone_from(&instance_type.rules.redirects);
+        route.rules.redirects.clone_from(&instance_type.rules.redirects);
         for path in &instance_type.rules.routes {
-            let target = match version
-                .instance_type(&path.to)
-                .filter(|_| path.application.is_none())
-            {
+            let target = match version.instance_type(&path.to).filter(|_| path.application.is_none()) {
                 Some(target) => {
                     let mut mounted = self.route_with_files(application, version, target);
                     if self.supports(Feature::MountedRedirects) {
@@ -44,12 +38,7 @@ impl State {
                     link
                 }
             };
-            mount(
-                &mut route,
-                &path.path,
-                if path.strip { &path.path } else { "" },
-                target,
-            );
+            mount(&mut route, &path.path, if path.strip { &path.path } else { "" }, target);
         }
         route
     }
@@ -62,19 +51,10 @@ impl State {
     ) -> Route {
         let mut route = self.route(application, version, instance_type);
         for server in &version.spec.instance_types {
-            if let Some(files) = server
-                .static_files
-                .as_ref()
-                .filter(|files| files.of == instance_type.name)
-            {
+            if let Some(files) = server.static_files.as_ref().filter(|files| files.of == instance_type.name) {
                 let mut static_route = self.route(application, version, server);
                 static_route.rules.restrictions = route.rules.restrictions.clone();
-                route.paths.extend(
-                    files
-                        .directories
-                        .keys()
-                        .map(|prefix| (prefix.clone(), static_route.clone())),
-                );
+                route.paths.extend(files.directories.keys().map(|prefix| (prefix.clone(), static_route.clone())));
             }
         }
         route
@@ -83,43 +63,28 @@ impl State {
     /// The generated hostname of a type in another application of the same workspace.
     fn link(&self, application: &Application, path: &PathRoute) -> Option<String> {
         let workspace = &self.workspaces.get(&application.workspace)?.stub;
-        Some(generated_hostname(
-            &path.to,
-            path.application.as_ref()?,
-            workspace,
-            self.cluster_hostnames().next()?,
-        ))
+        Some(generated_hostname(&path.to, path.application.as_ref()?, workspace, self.cluster_hostnames().next()?))
     }
 
     /// The route behind a link, if it accepts requests from this application.
     fn linked_route(&self, hostname: &str, from: &str) -> Option<&Route> {
         let route = self.table.get(self.claims.get(hostname)?)?.get(hostname)?;
         let mut allowed = route.rules.forwarding.routes_from.iter();
-        allowed
-            .any(|one| one.as_str().eq_ignore_ascii_case(from))
-            .then_some(route)
+        allowed.any(|one| one.as_str().eq_ignore_ascii_case(from)).then_some(route)
     }
 
     /// A stored route with its links resolved. A link that leads nowhere stays, and has no backends.
     pub(super) fn with_links(&self, stored: &Route) -> Route {
         let mut route = stored.clone();
         for (prefix, path) in &stored.paths {
-            if let Some(target) = path
-                .rules
-                .link
-                .as_ref()
-                .and_then(|link| self.linked_route(link, &stored.application_name))
+            if let Some(target) =
+                path.rules.link.as_ref().and_then(|link| self.linked_route(link, &stored.application_name))
             {
                 let mut target = target.clone();
                 if !self.supports(Feature::MountedRedirects) {
                     target.rules.redirects.clear();
                 }
-                mount(
-                    &mut route,
-                    prefix,
-                    path.rules.strip.as_deref().unwrap_or_default(),
-                    target,
-                );
+                mount(&mut route, prefix, path.rules.strip.as_deref().unwrap_or_default(), target);
             }
         }
         if let Some(weighted) = &mut route.weighted {
@@ -131,9 +96,7 @@ impl State {
     /// A sentence for each link that leads nowhere. It does not reveal whether the other application exists.
     pub(crate) fn describe_dead_paths(&self, application: &Application) -> Vec<String> {
         let name = application.name.as_str();
-        let paths = application
-            .current_types()
-            .flat_map(|one| &one.rules.routes);
+        let paths = application.current_types().flat_map(|one| &one.rules.routes);
         let broken = paths.filter_map(|path| {
             let (other, link) = path.application.as_ref().zip(self.link(application, path))?;
             self.linked_route(&link, name).is_none().then(|| format!(
@@ -158,11 +121,7 @@ fn mount(host: &mut Route, prefix: &str, strip: &str, mut target: Route) {
             }
         }
         route.rules.restrictions.add(&host.rules.restrictions);
-        route
-            .rules
-            .strip
-            .get_or_insert_default()
-            .insert_str(0, strip);
+        route.rules.strip.get_or_insert_default().insert_str(0, strip);
     });
     for (inner, route) in std::mem::take(&mut target.paths) {
         let path = format!("{strip}{inner}");

@@ -9,45 +9,25 @@ use crate::state::State;
 
 impl State {
     /// The rules of every route to a type.
-    pub(super) fn route_rules(
-        &self,
-        application: &Application,
-        instance_type: &InstanceTypeSpec,
-    ) -> RouteRules {
+    pub(super) fn route_rules(&self, application: &Application, instance_type: &InstanceTypeSpec) -> RouteRules {
         let pages = application.rules.error_pages.iter();
         RouteRules {
             restrictions: self.restrictions(application, instance_type),
-            pages: pages
-                .map(|(status, page)| ErrorPage {
-                    status: *status,
-                    page: page.clone(),
-                })
-                .collect(),
+            pages: pages.map(|(status, page)| ErrorPage { status: *status, page: page.clone() }).collect(),
             forwarding: instance_type.rules.forwarding.clone(),
             ..RouteRules::default()
         }
     }
 
-    fn restrictions(
-        &self,
-        application: &Application,
-        instance_type: &InstanceTypeSpec,
-    ) -> Restrictions {
+    fn restrictions(&self, application: &Application, instance_type: &InstanceTypeSpec) -> Restrictions {
         // Other releases have the same data, so their hostnames must not be a way around the current manifest.
         let current = application.current_version().and_then(|version| {
             let renamed = || version.instance_type(answers(version, &instance_type.name)?);
             version.instance_type(&instance_type.name).or_else(renamed)
         });
-        let (own_rules, current) = (
-            &instance_type.rules,
-            &current.unwrap_or(instance_type).rules,
-        );
+        let (own_rules, current) = (&instance_type.rules, &current.unwrap_or(instance_type).rules);
         let access = &application.rules.access;
-        let mut networks = vec![
-            access.networks.clone(),
-            own_rules.networks.clone(),
-            current.networks.clone(),
-        ];
+        let mut networks = vec![access.networks.clone(), own_rules.networks.clone(), current.networks.clone()];
         networks.retain(|list| !list.is_empty());
         networks.dedup();
         let has_login = access.login || own_rules.login || current.login;
@@ -55,11 +35,7 @@ impl State {
             application: application.id,
             passwords: access.passwords.clone(),
             login: has_login.then_some(self.people.revocations),
-            revoked_users: if has_login {
-                self.people.revoked_users.clone()
-            } else {
-                Vec::new()
-            },
+            revoked_users: if has_login { self.people.revoked_users.clone() } else { Vec::new() },
             open_paths: access.open_paths.clone(),
             preflights: access.preflights,
         });

@@ -28,27 +28,24 @@ pub fn regression(new: &Point, current: &Point) -> Option<String> {
             new.errors, new.requests, current.errors, current.requests
         ));
     }
-    (new.requests >= LATENCY_REQUESTS_MIN && is_worse(new, current, p95_ms, LATENCY_MARGIN_MS)).then(|| format!(
-        "the 95th percentile of its {} requests took {}ms, compared with {}ms for the current release",
-        new.requests, p95_ms(new), p95_ms(current)
-    ))
+    (new.requests >= LATENCY_REQUESTS_MIN && is_worse(new, current, p95_ms, LATENCY_MARGIN_MS)).then(|| {
+        format!(
+            "the 95th percentile of its {} requests took {}ms, compared with {}ms for the current release",
+            new.requests,
+            p95_ms(new),
+            p95_ms(current)
+        )
+    })
 }
 
 /// True if clearly more requests fail in `new`.
 pub fn more_errors(new: &Point, current: &Point) -> bool {
-    let per_mille = |point: &Point| {
-        point
-            .errors
-            .saturating_mul(1000)
-            .checked_div(point.requests)
-            .unwrap_or(0)
-    };
+    let per_mille = |point: &Point| point.errors.saturating_mul(1000).checked_div(point.requests).unwrap_or(0);
     new.errors >= ERRORS_MIN && is_worse(new, current, per_mille, ERROR_MARGIN_PER_MILLE)
 }
 
 fn is_worse(new: &Point, current: &Point, metric: fn(&Point) -> u64, margin: u64) -> bool {
-    current.requests >= BASELINE_MIN
-        && metric(new) > metric(current).saturating_mul(2).saturating_add(margin)
+    current.requests >= BASELINE_MIN && metric(new) > metric(current).saturating_mul(2).saturating_add(margin)
 }
 
 #[cfg(test)]
@@ -57,12 +54,7 @@ mod tests {
 
     #[test]
     fn only_a_clear_difference_with_enough_requests_is_a_regression() {
-        let point = |(requests, errors, p95_us)| Point {
-            requests,
-            errors,
-            p95_us: Some(p95_us),
-            ..Point::default()
-        };
+        let point = |(requests, errors, p95_us)| Point { requests, errors, p95_us: Some(p95_us), ..Point::default() };
 
         for (new, current, is_worse) in [
             ((10, 10, 1000), (200, 0, 1000), true),
@@ -74,11 +66,7 @@ mod tests {
             ((100, 0, 200_000), (900, 0, 50_000), false),
             ((99, 0, 900_000), (900, 0, 50_000), false),
         ] {
-            assert_eq!(
-                regression(&point(new), &point(current)).is_some(),
-                is_worse,
-                "{new:?} {current:?}"
-            );
+            assert_eq!(regression(&point(new), &point(current)).is_some(), is_worse, "{new:?} {current:?}");
         }
     }
 }

@@ -23,10 +23,7 @@ impl<'a> CronPlanBuilder<'a> {
     /// Examines an application's crons, and decides about those that are due: first those that replace their own runs,
     /// then those that have waited longest.
     pub(super) fn decide_application(&mut self, application: &'a Application) -> Alarm {
-        let mut alarm = Alarm {
-            is_due: false,
-            next: None,
-        };
+        let mut alarm = Alarm { is_due: false, next: None };
         let version = application.crons_version;
         let version = version.and_then(|number| application.versions.get(&number));
         let mut all_due = Vec::new();
@@ -67,21 +64,10 @@ impl<'a> CronPlanBuilder<'a> {
                 alarm.next = alarm.next.into_iter().chain([first]).min();
                 continue;
             }
-            all_due.push(DueCron {
-                application,
-                cron,
-                record,
-                policy,
-                slots: due(record, first, self.wall, next),
-            });
+            all_due.push(DueCron { application, cron, record, policy, slots: due(record, first, self.wall, next) });
         }
         alarm.is_due |= !all_due.is_empty();
-        all_due.sort_by_key(|due| {
-            (
-                due.policy.overlap != Overlap::Replace,
-                due.record.considered,
-            )
-        });
+        all_due.sort_by_key(|due| (due.policy.overlap != Overlap::Replace, due.record.considered));
         for due in all_due {
             if self.is_full() {
                 self.is_partial = true;
@@ -97,11 +83,7 @@ impl<'a> CronPlanBuilder<'a> {
         let (application, cron) = (due.application.id, &due.cron);
         let newest = due.slots.newest;
         let is_run = !self.is_late(application, newest) || due.policy.missed == MissedPolicy::Once;
-        let missed = if is_run {
-            due.slots.older
-        } else {
-            Some(MissedSlots::extend(due.slots.older, newest))
-        };
+        let missed = if is_run { due.slots.older } else { Some(MissedSlots::extend(due.slots.older, newest)) };
         let mut after = due.record.considered;
         if let Some(missed) = missed {
             self.decisions.push(CronDecision::Miss {
@@ -151,11 +133,7 @@ impl<'a> CronPlanBuilder<'a> {
             Overlap::Replace => self.state.replaceable(due.record),
             Overlap::Allow | Overlap::Forbid => Replaceable::default(),
         };
-        let live = self
-            .state
-            .cron_index
-            .live
-            .saturating_add(self.started_total);
+        let live = self.state.cron_index.live.saturating_add(self.started_total);
         if live.saturating_sub(replaced.live) >= CRON_LIVE_MAX {
             self.record_shortage(due.application.id);
             return false;

@@ -33,10 +33,7 @@ impl CronPlanner {
             let Some(run) = state.cron_runs.get(id) else {
                 continue;
             };
-            let known = self
-                .suspects
-                .get(id)
-                .filter(|known| known.0 == run.attempts);
+            let known = self.suspects.get(id).filter(|known| known.0 == run.attempts);
             let since = known.map_or(wall, |(_, since)| wall.min(*since));
             suspects.insert(*id, (run.attempts, since));
         }
@@ -90,10 +87,7 @@ impl CronPlanner {
                 let Some(run) = state.cron_runs.get(id) else {
                     continue;
                 };
-                if run
-                    .due()
-                    .is_some_and(|due| new_plan.is_late(*application, due))
-                {
+                if run.due().is_some_and(|due| new_plan.is_late(*application, due)) {
                     let (run, attempt) = (*id, run.attempts);
                     new_plan.decisions.push(CronDecision::Lose { run, attempt });
                     continue;

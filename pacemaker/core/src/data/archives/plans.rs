@@ -41,17 +41,11 @@ impl State {
         let servers = self.applications.values();
         let served = servers.filter_map(|server| server.serves.as_ref());
         let archived = served.filter(|one| self.has_archive(one.application, &one.service));
-        archived
-            .map(|one| (one.application, one.service.clone()))
-            .collect()
+        archived.map(|one| (one.application, one.service.clone())).collect()
     }
 
     /// The managed server of a service, if it is a PostgreSQL.
-    pub fn postgres_server(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<ApplicationId> {
+    pub fn postgres_server(&self, application: ApplicationId, service: &ServiceName) -> Option<ApplicationId> {
         let server = self.server_of(application, service)?;
         self.has_archive(application, service).then_some(server.id)
     }
@@ -112,10 +106,7 @@ impl Archive {
             return true;
         };
         let age = now.since(base.at);
-        let has_failed = self
-            .tested
-            .as_ref()
-            .is_some_and(|test| test.failure.is_some() && test.at > base.at);
+        let has_failed = self.tested.as_ref().is_some_and(|test| test.failure.is_some() && test.at > base.at);
         age >= RECOVERY_WINDOW
             // A damaged file makes the rest of its chain useless.
             || (age >= BASE_INTERVAL && has_failed)
@@ -138,8 +129,7 @@ impl Archive {
             let first = chain.files.len().saturating_sub(chain.unmerged);
             chain.files.get(first..)
         });
-        let is_due =
-            |files: &&[Backup]| files.len() >= MERGED_FILES || bytes(files) >= MERGED_BYTES;
+        let is_due = |files: &&[Backup]| files.len() >= MERGED_FILES || bytes(files) >= MERGED_BYTES;
         let due = unmerged.filter(|_| self.pending_recovery().is_none());
         due.filter(is_due).unwrap_or_default()
     }
@@ -156,11 +146,7 @@ impl Application {
         for (service, backups) in &self.backups {
             let Archive { failure, gap, .. } = &backups.archive;
             problems.extend(failure.as_ref().map(|reason| {
-                let reason = reason
-                    .lines()
-                    .next()
-                    .unwrap_or_default()
-                    .trim_end_matches('.');
+                let reason = reason.lines().next().unwrap_or_default().trim_end_matches('.');
                 format!("Could not archive `{service}` for point-in-time recovery: {reason}.")
             }));
             let tested = backups.archive.tested.as_ref();

@@ -49,10 +49,7 @@ impl LogCommand for OrderRecovery {
     const NEEDS: Option<Feature> = Some(Feature::Archives);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let text = format!(
-            "recovered `{}` as of {} into a backup",
-            self.service, self.to
-        );
+        let text = format!("recovered `{}` as of {} into a backup", self.service, self.to);
         Some(AuditMessage::application(self.application, text))
     }
 
@@ -65,9 +62,7 @@ impl LogCommand for OrderRecovery {
             return refuse(reason);
         }
         if to > now {
-            return refuse(format!(
-                "{to} is in the future: the cluster's time is {now}"
-            ));
+            return refuse(format!("{to} is in the future: the cluster's time is {now}"));
         }
         if !view.windows.iter().any(|window| window.contains(to)) {
             return refuse(format!(
@@ -78,22 +73,15 @@ impl LogCommand for OrderRecovery {
         match backups.and_then(|backups| backups.archive.pending_recovery()) {
             Some(pending) if pending.to == to => return Ok(Outcome::Done),
             Some(pending) => {
-                let reason = format!(
-                    "`{service}` is being recovered to {}: try again when that has finished",
-                    pending.to
-                );
+                let reason =
+                    format!("`{service}` is being recovered to {}: try again when that has finished", pending.to);
                 return Err(RejectionCode::Busy.with(reason));
             }
             None => {}
         }
         let by = change.by.clone();
         if let Some(backups) = change.backups(self.application, service) {
-            backups.archive.recovery = Some(RecoveryView {
-                to,
-                by,
-                backup: None,
-                failure: None,
-            });
+            backups.archive.recovery = Some(RecoveryView { to, by, backup: None, failure: None });
         }
         change.begin_data_job(JobKind::Restore, self.application, service, None);
         Ok(Outcome::Done)
@@ -123,12 +111,7 @@ impl LogCommand for RecordRecovery {
 }
 
 impl Backups {
-    fn end_recovery(
-        &mut self,
-        mut recovery: RecoveryView,
-        result: &RecordRecovery,
-        now: Timestamp,
-    ) {
+    fn end_recovery(&mut self, mut recovery: RecoveryView, result: &RecordRecovery, now: Timestamp) {
         match &result.outcome {
             Ok(backup) => {
                 self.last = self.last.saturating_add(1);
@@ -156,11 +139,9 @@ impl Archive {
         for chain in &self.chains {
             match windows.last_mut() {
                 Some(last) if chain.since() <= last.until => last.until = chain.until(),
-                Some(_) | None => windows.push(RecoveryWindow {
-                    from: chain.since(),
-                    until: chain.until(),
-                    is_open: false,
-                }),
+                Some(_) | None => {
+                    windows.push(RecoveryWindow { from: chain.since(), until: chain.until(), is_open: false })
+                }
             }
         }
         windows
@@ -190,22 +171,14 @@ impl State {
         }
         let reason = match goal {
             None if !self.supports(Feature::Archives) => "upgrade all pacemakers first",
-            None if owner.borrowed.contains_key(service) => {
-                "recover it in the application that it belongs to"
-            }
+            None if owner.borrowed.contains_key(service) => "recover it in the application that it belongs to",
             None => "only a PostgreSQL server that the cluster runs has an archive",
             Some(ArchiveGoal::Release) => "backups are turned off",
             Some(_) => "the archive has not begun yet; it begins a few minutes after the server",
         };
         let unavailable = format!("point-in-time recovery is not available: {reason}");
         Ok(ArchiveView {
-            latest: windows.last().map(|last| {
-                if last.is_open && archive.failure.is_none() {
-                    now
-                } else {
-                    last.until
-                }
-            }),
+            latest: windows.last().map(|last| if last.is_open && archive.failure.is_none() { now } else { last.until }),
             job: self.job_of_order(application, service, None),
             unavailable: windows.is_empty().then_some(unavailable),
             windows,
@@ -217,30 +190,21 @@ impl State {
     }
 
     /// The backup that the last recovery of a service has made, if that was to this time.
-    pub(crate) fn recovered(
-        &self,
-        id: ApplicationId,
-        service: &ServiceName,
-        to: Timestamp,
-    ) -> Option<u64> {
+    pub(crate) fn recovered(&self, id: ApplicationId, service: &ServiceName, to: Timestamp) -> Option<u64> {
         let recovery = self.backups_of(id, service)?.archive.recovery.as_ref();
         let number = recovery.filter(|recovery| recovery.to == to)?.backup?;
-        self.backup(id, service, Some(number))
-            .ok()
-            .map(|backup| backup.number)
+        self.backup(id, service, Some(number)).ok().map(|backup| backup.number)
     }
 
     /// The recoveries that are in progress.
     pub fn pending_recoveries(&self) -> Vec<OrderRecovery> {
-        let all = self
-            .all_backups()
-            .filter_map(|(application, service, backups)| {
-                Some(OrderRecovery {
-                    application: application.id,
-                    service: service.clone(),
-                    to: backups.archive.pending_recovery()?.to,
-                })
-            });
+        let all = self.all_backups().filter_map(|(application, service, backups)| {
+            Some(OrderRecovery {
+                application: application.id,
+                service: service.clone(),
+                to: backups.archive.pending_recovery()?.to,
+            })
+        });
         all.collect()
     }
 
@@ -261,8 +225,7 @@ impl State {
         let server_node = server_node.and_then(|server| server.data_node);
         capable.sort_by_key(|node| Some(*node) != server_node);
         // An upgrade uses programs that were installed after the agent described its node.
-        let undescribed =
-            server_node.filter(|node| !capable.contains(node) && !self.is_silent(*node));
+        let undescribed = server_node.filter(|node| !capable.contains(node) && !self.is_silent(*node));
         capable.extend(undescribed);
         capable
     }

@@ -36,10 +36,8 @@ impl LogCommand for AdoptBackup {
         change.state.check_backed_up(application, &self.service)?;
         let backups = application.backups.get(&self.service);
         if backups.is_some_and(|backups| backups.wanted.is_some()) {
-            let reason = format!(
-                "a backup of `{}` is being made or restored: wait until it has finished",
-                self.service
-            );
+            let reason =
+                format!("a backup of `{}` is being made or restored: wait until it has finished", self.service);
             return Err(RejectionCode::Busy.with(reason));
         }
         if let BackupLocation::Bucket { key, .. } = &self.object.place

@@ -47,19 +47,13 @@ impl Buckets {
 
 impl LogCommand for KeepBackups {
     fn needs(&self) -> Option<Feature> {
-        Some(
-            if self
-                .bucket
-                .as_ref()
-                .is_some_and(|bucket| bucket.keeps_versions)
-            {
-                Feature::BucketVersions
-            } else if self.same.is_empty() {
-                Feature::Backups
-            } else {
-                Feature::BucketAddresses
-            },
-        )
+        Some(if self.bucket.as_ref().is_some_and(|bucket| bucket.keeps_versions) {
+            Feature::BucketVersions
+        } else if self.same.is_empty() {
+            Feature::Backups
+        } else {
+            Feature::BucketAddresses
+        })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -71,14 +65,7 @@ impl LogCommand for KeepBackups {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         if let Some(bucket) = &self.bucket {
-            let Bucket {
-                url,
-                endpoint,
-                region,
-                access_key,
-                secret: _,
-                keeps_versions: _,
-            } = bucket;
+            let Bucket { url, endpoint, region, access_key, secret: _, keeps_versions: _ } = bucket;
             check_text("a bucket's URL", url)?;
             check_text("the ID of a key", access_key)?;
             for text in endpoint.iter().chain(region) {
@@ -139,20 +126,14 @@ impl State {
             let keys = recorded.iter().filter(|key| !is_needed(key));
             (*number, keys.cloned().collect())
         });
-        abandoned
-            .filter(|(_, keys): &(_, BTreeSet<String>)| !keys.is_empty())
-            .collect()
+        abandoned.filter(|(_, keys): &(_, BTreeSet<String>)| !keys.is_empty()).collect()
     }
 
     /// The objects that contain backups, each with the number of its bucket.
     pub fn needed_objects(&self) -> BTreeSet<(u32, &str)> {
         let cluster_backups = self.cluster_backups.all();
-        let mut needed: BTreeSet<_> = cluster_backups
-            .map(|one| (one.bucket, one.object.as_str()))
-            .collect();
-        let indexes = self
-            .all_backups()
-            .filter_map(|(.., backups)| backups.archive.index.as_ref());
+        let mut needed: BTreeSet<_> = cluster_backups.map(|one| (one.bucket, one.object.as_str())).collect();
+        let indexes = self.all_backups().filter_map(|(.., backups)| backups.archive.index.as_ref());
         for location in self.backups().map(|backup| &backup.place).chain(indexes) {
             if let BackupLocation::Bucket { number, key } = location {
                 needed.insert((*number, key.as_str()));
@@ -184,27 +165,15 @@ impl State {
 
     /// Records the objects of all backups. Before [`Feature::BucketObjects`], they were not recorded.
     pub(crate) fn record_objects_of_backups(&mut self) {
-        let locations: Vec<BackupLocation> =
-            self.backups().map(|backup| backup.place.clone()).collect();
+        let locations: Vec<BackupLocation> = self.backups().map(|backup| backup.place.clone()).collect();
         for location in locations {
             self.record_object(&location);
         }
     }
 
     fn forget_empty_buckets(&mut self) {
-        let needed: BTreeSet<u32> = self
-            .needed_objects()
-            .iter()
-            .map(|(number, _)| *number)
-            .collect();
-        let Buckets {
-            known,
-            current,
-            objects,
-            last: _,
-        } = &mut self.buckets;
-        known.retain(|number, _| {
-            needed.contains(number) || objects.contains_key(number) || *current == Some(*number)
-        });
+        let needed: BTreeSet<u32> = self.needed_objects().iter().map(|(number, _)| *number).collect();
+        let Buckets { known, current, objects, last: _ } = &mut self.buckets;
+        known.retain(|number, _| needed.contains(number) || objects.contains_key(number) || *current == Some(*number));
     }
 }

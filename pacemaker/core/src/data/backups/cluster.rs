@@ -40,29 +40,20 @@ pub struct OrderClusterBackup {
 
 impl LogCommand for OrderClusterBackup {
     fn needs(&self) -> Option<Feature> {
-        Some(if self.with_services {
-            Feature::CompleteClusterBackups
-        } else {
-            Feature::ClusterBackups
-        })
+        Some(if self.with_services { Feature::CompleteClusterBackups } else { Feature::ClusterBackups })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
         let every = self.every.map(|every| format!(", and one every {every}"));
         let passphrase = self.key.as_ref().map_or("", |_| ", with a new passphrase");
-        Some(AuditMessage::cluster(format!(
-            "ordered a backup of the cluster{}{passphrase}",
-            every.unwrap_or_default()
-        )))
+        Some(AuditMessage::cluster(format!("ordered a backup of the cluster{}{passphrase}", every.unwrap_or_default())))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let refuse = |reason: &str| Err(RejectionCode::Invalid.with(reason));
         let order = change.index().0;
         if change.state.buckets.current.is_none() {
-            return refuse(
-                "the cluster has no bucket for backups: choose one with `pm cluster bucket`",
-            );
+            return refuse("the cluster has no bucket for backups: choose one with `pm cluster bucket`");
         }
         if self.every.is_some_and(|every| every < INTERVAL_MIN) {
             return refuse("scheduled backups of the cluster must be at least an hour apart");
@@ -88,9 +79,7 @@ impl LogCommand for EndClusterBackups {
     const NEEDS: Option<Feature> = Some(Feature::ClusterBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        Some(AuditMessage::cluster(
-            "ended the scheduled backups of the cluster",
-        ))
+        Some(AuditMessage::cluster("ended the scheduled backups of the cluster"))
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
@@ -110,11 +99,7 @@ impl LogCommand for AcceptRisk {
     const NEEDS: Option<Feature> = Some(Feature::CompleteClusterBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let verb = if self.is_accepted {
-            "accepted"
-        } else {
-            "no longer accepts"
-        };
+        let verb = if self.is_accepted { "accepted" } else { "no longer accepts" };
         let text = format!("{verb} the risk of losing a machine");
         Some(AuditMessage::cluster(text))
     }
@@ -136,15 +121,8 @@ pub struct RecordClusterBackup {
 
 impl LogCommand for RecordClusterBackup {
     fn needs(&self) -> Option<Feature> {
-        let has_fault = self
-            .result
-            .as_ref()
-            .is_ok_and(|backup| backup.fault.is_some());
-        Some(if has_fault {
-            Feature::CompleteClusterBackups
-        } else {
-            Feature::ClusterBackups
-        })
+        let has_fault = self.result.as_ref().is_ok_and(|backup| backup.fault.is_some());
+        Some(if has_fault { Feature::CompleteClusterBackups } else { Feature::ClusterBackups })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -154,26 +132,17 @@ impl LogCommand for RecordClusterBackup {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = change.now();
         let is_new = self.result.as_ref().is_ok_and(|backup| {
-            change.state.record_object(&BackupLocation::Bucket {
-                number: backup.bucket,
-                key: backup.object.clone(),
-            })
+            change.state.record_object(&BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() })
         });
-        let is_scheduled =
-            self.order.is_none() && change.state.supports(Feature::CompleteClusterBackups);
+        let is_scheduled = self.order.is_none() && change.state.supports(Feature::CompleteClusterBackups);
         let backups = &mut change.state.cluster_backups;
         backups.order = backups.order.filter(|order| Some(*order) != self.order);
         match &self.result {
             Ok(backup) if is_new => {
-                let reason = format!(
-                    "it lacks {} packages that no pacemaker could provide",
-                    backup.missing
-                );
+                let reason = format!("it lacks {} packages that no pacemaker could provide", backup.missing);
                 let fault = backup.fault.as_deref().map(truncate_message);
-                backups.failure = (backup.missing > 0)
-                    .then_some(reason)
-                    .or_else(|| fault.clone())
-                    .map(|reason| (now, reason));
+                backups.failure =
+                    (backup.missing > 0).then_some(reason).or_else(|| fault.clone()).map(|reason| (now, reason));
                 // Hourly attempts must not displace the backups of a week.
                 backups.kept.pop_if(|last| last.fault.is_some());
                 // Neither must those that new applications cause: each replaces the one before.
@@ -185,10 +154,7 @@ impl LogCommand for RecordClusterBackup {
                 {
                     backups.kept.pop();
                 }
-                backups.kept.push(ClusterBackup {
-                    fault,
-                    ..backup.clone()
-                });
+                backups.kept.push(ClusterBackup { fault, ..backup.clone() });
                 if let Some(recent) = backups.recent.as_mut() {
                     recent.kept.retain(|later| later.at > backup.at);
                 }
@@ -236,10 +202,7 @@ impl State {
             (None, last) => last.is_none_or(|last| {
                 now >= last.at.after(every)
                     || self.first_addition_after(last.at).is_some()
-                    || self
-                        .buckets
-                        .current
-                        .is_some_and(|bucket| bucket != last.bucket)
+                    || self.buckets.current.is_some_and(|bucket| bucket != last.bucket)
             }),
         };
         let is_paused = backups.paused_until.is_some_and(|until| now < until);
@@ -256,27 +219,20 @@ impl State {
 
     /// The applications whose services must be backed up before the next backup of the cluster.
     pub fn due_before_cluster_backup(&self, now: Timestamp) -> Vec<ApplicationId> {
-        if !self.cluster_backups.includes_services()
-            || !self.supports(Feature::CompleteClusterBackups)
-        {
+        if !self.cluster_backups.includes_services() || !self.supports(Feature::CompleteClusterBackups) {
             return Vec::new();
         }
         // An attempt after a failure only adds what is missing.
         let backups = &self.cluster_backups;
         let age_max = backups.failure.as_ref().and(backups.every).unwrap_or(FRESH);
         let is_fresh = |copy: &DataCopy| {
-            copy.nodes.is_empty()
-                && copy.is_proven != Some(false)
-                && copy.at.is_some_and(|at| now.since(at) < age_max)
+            copy.nodes.is_empty() && copy.is_proven != Some(false) && copy.at.is_some_and(|at| now.since(at) < age_max)
         };
         let due = self.applications.values().filter(|application| {
             application.services.iter().any(|service| {
                 self.can_back_up(application.id, &service.name)
                     && self.silent_machine(application, &service.name).is_none()
-                    && !self
-                        .copies_of(application, &service.name)
-                        .iter()
-                        .any(is_fresh)
+                    && !self.copies_of(application, &service.name).iter().any(is_fresh)
             })
         });
         due.map(|application| application.id).collect()
@@ -293,10 +249,7 @@ impl State {
                 size: backup.size,
             })
         });
-        let bucket = self
-            .buckets
-            .current
-            .and_then(|number| self.buckets.known.get(&number));
+        let bucket = self.buckets.current.and_then(|number| self.buckets.known.get(&number));
         ClusterBackupsView {
             every: backups.every,
             has_passphrase: backups.key.is_some(),
@@ -320,8 +273,6 @@ impl State {
         let scheduled = backups.failure.as_ref().map(|(_, reason)| reason);
         backups.every?;
         let reason = scheduled.or_else(|| backups.recent.as_ref()?.failure.as_ref())?;
-        Some(format!(
-            "The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."
-        ))
+        Some(format!("The last backup of the cluster failed: {reason}. `pm cluster backup --bucket` tries again."))
     }
 }

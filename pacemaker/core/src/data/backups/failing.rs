@@ -18,20 +18,12 @@ const PROVEN_WITHIN: Span = Span::seconds(2 * 24 * 3_600);
 
 impl State {
     /// The services of an application whose last backup failed or is overdue.
-    pub fn failing_backups(
-        &self,
-        application: ApplicationId,
-        now: Timestamp,
-    ) -> Vec<FailingBackup> {
+    pub fn failing_backups(&self, application: ApplicationId, now: Timestamp) -> Vec<FailingBackup> {
         let application = self.applications.get(&application);
         let services = application.into_iter().flat_map(|one| &one.backups);
         let failing = services.filter_map(|(service, backups)| {
             let (at, failure) = backups.problem(self.schedule_of(application?, service), now)?;
-            Some(FailingBackup {
-                service: service.clone(),
-                at,
-                failure,
-            })
+            Some(FailingBackup { service: service.clone(), at, failure })
         });
         failing.collect()
     }
@@ -48,9 +40,8 @@ impl State {
             let failing = self.failing_backups(application.id, now).into_iter();
             let failing = failing.map(move |one| one.describe(&typed, now));
             let problems = failing.chain(application.problems_of_archives(now));
-            let problems = problems
-                .chain(self.unproven_backups(application, now))
-                .chain(application.inconsistent_volumes());
+            let problems =
+                problems.chain(self.unproven_backups(application, now)).chain(application.inconsistent_volumes());
             problems.map(|problem| format!("{}: {problem}", application.name))
         });
         all.chain(self.problem_of_cluster_backups()).collect()
@@ -83,44 +74,26 @@ impl State {
 impl Application {
     /// Volumes often contain a database server, whose files only work if they are of one moment. No test notices that.
     fn inconsistent_volumes(&self) -> Option<String> {
-        let (service, backups) = self
-            .backups
-            .iter()
-            .find(|(service, _)| service.as_str() == VOLUMES)?;
+        let (service, backups) = self.backups.iter().find(|(service, _)| service.as_str() == VOLUMES)?;
         let last = backups.real_backups().next_back()?;
-        let live = last
-            .consistency()
-            .filter(|one| matches!(one, FileConsistency::Live(_)))?;
-        Some(format!(
-            "Backup {} of `{service}` may be unusable. {}",
-            last.number,
-            live.describe()
-        ))
+        let live = last.consistency().filter(|one| matches!(one, FileConsistency::Live(_)))?;
+        Some(format!("Backup {} of `{service}` may be unusable. {}", last.number, live.describe()))
     }
 }
 
 impl Backups {
     /// When and why the last backup or its test failed; or, if one is overdue, when the last one was made.
-    fn problem(
-        &self,
-        plan: Option<BackupPlan>,
-        now: Timestamp,
-    ) -> Option<(Timestamp, Option<String>)> {
+    fn problem(&self, plan: Option<BackupPlan>, now: Timestamp) -> Option<(Timestamp, Option<String>)> {
         if let Some((at, reason)) = &self.failure {
             return Some((*at, Some(reason.clone())));
         }
         if let Some(test) = self.failed_test() {
             let reason = test.failure.as_deref().unwrap_or_default();
-            return Some((
-                test.at,
-                Some(format!("it could not be restored in a test: {reason}")),
-            ));
+            return Some((test.at, Some(format!("it could not be restored in a test: {reason}"))));
         }
         let (plan, last) = plan.zip(self.real_backups().next_back())?;
         // Backups of large services take hours.
-        let latest = last
-            .at
-            .after(BackupPlan::span(plan.hours.saturating_mul(2)));
+        let latest = last.at.after(BackupPlan::span(plan.hours.saturating_mul(2)));
         (now > latest).then_some((last.at, None))
     }
 }

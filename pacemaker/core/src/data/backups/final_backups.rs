@@ -36,10 +36,7 @@ impl LogCommand for ExpireFinalBackups {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let now = Some(change.now());
-        change
-            .state
-            .final_backups
-            .retain(|one| one.backup.expires > now);
+        change.state.final_backups.retain(|one| one.backup.expires > now);
         change.state.deleted.retain(|one| Some(one.expires) > now);
         Ok(Outcome::Done)
     }
@@ -49,8 +46,7 @@ impl State {
     /// True if a backup of a deleted service has been kept long enough.
     pub fn has_expired_final_backups(&self, now: Timestamp) -> bool {
         let mut all = self.final_backups.iter();
-        all.any(|one| one.backup.expires <= Some(now))
-            || self.deleted.iter().any(|one| one.expires <= now)
+        all.any(|one| one.backup.expires <= Some(now)) || self.deleted.iter().any(|one| one.expires <= now)
     }
 
     /// True if a service is backed up before it is deleted.
@@ -95,13 +91,9 @@ const fn final_order() -> BackupOrder {
 impl Application {
     /// The services whose final backup is being made.
     pub(crate) fn awaited_backups(&self) -> impl Iterator<Item = &ServiceName> {
-        self.backups.iter().filter_map(|(service, backups)| {
-            backups
-                .wanted
-                .as_ref()?
-                .is_final_backup()
-                .then_some(service)
-        })
+        self.backups
+            .iter()
+            .filter_map(|(service, backups)| backups.wanted.as_ref()?.is_final_backup().then_some(service))
     }
 }
 
@@ -112,13 +104,11 @@ impl Backups {
         let is_final = |backup: &Backup| backup.occasion == Some(BackupReason::Deletion);
         let mut all = self.kept.iter();
         let newest = all.rfind(|backup| backup.expires.is_none() || is_final(backup));
-        let newest = newest
-            .filter(|backup| !is_final(backup))
-            .map(|backup| Backup {
-                occasion: Some(BackupReason::Deletion),
-                expires: Some(now.after(REPLACED_DATA_KEPT)),
-                ..backup.clone()
-            });
+        let newest = newest.filter(|backup| !is_final(backup)).map(|backup| Backup {
+            occasion: Some(BackupReason::Deletion),
+            expires: Some(now.after(REPLACED_DATA_KEPT)),
+            ..backup.clone()
+        });
         let earlier = self.kept.iter().filter(|backup| is_final(backup));
         earlier.cloned().chain(newest).collect()
     }
@@ -140,8 +130,7 @@ impl Transition<'_> {
             return;
         };
         let job = self.state.running_job(application);
-        let job = job
-            .filter(|job| job.job.kind == JobKind::Delete && job.step() == Some(StepName::BackUp));
+        let job = job.filter(|job| job.job.kind == JobKind::Delete && job.step() == Some(StepName::BackUp));
         let Some(job) = job.filter(|_| self.state.can_back_up(id, service)) else {
             return;
         };
@@ -159,35 +148,21 @@ impl Transition<'_> {
     }
 
     /// Keeps the last backup of each selected service, which is about to be removed from its application.
-    pub(crate) fn keep_final_backups(
-        &mut self,
-        id: ApplicationId,
-        is_selected: impl Fn(&ServiceName) -> bool,
-    ) {
+    pub(crate) fn keep_final_backups(&mut self, id: ApplicationId, is_selected: impl Fn(&ServiceName) -> bool) {
         let (now, state) = (self.now(), &*self.state);
         let application = state.applications.get(&id);
-        let Some(application) = application.filter(|_| state.supports(Feature::TemporaryBackups))
-        else {
+        let Some(application) = application.filter(|_| state.supports(Feature::TemporaryBackups)) else {
             return;
         };
         let mut retained = Vec::new();
-        for (service, backups) in application
-            .backups
-            .iter()
-            .filter(|(name, _)| is_selected(name))
-        {
-            retained.extend(
-                backups
-                    .surviving_backups(now)
-                    .into_iter()
-                    .map(|backup| FinalBackup {
-                        workspace: application.workspace,
-                        application: application.name.clone(),
-                        service: service.clone(),
-                        kind: state.kind_by_name(application, service),
-                        backup,
-                    }),
-            );
+        for (service, backups) in application.backups.iter().filter(|(name, _)| is_selected(name)) {
+            retained.extend(backups.surviving_backups(now).into_iter().map(|backup| FinalBackup {
+                workspace: application.workspace,
+                application: application.name.clone(),
+                service: service.clone(),
+                kind: state.kind_by_name(application, service),
+                backup,
+            }));
         }
         let all = &mut self.state.final_backups;
         all.extend(retained);

@@ -15,10 +15,7 @@ use crate::records::applications::Application;
 use crate::records::backups::{Backup, BackupLocation, Backups};
 use crate::state::State;
 
-const NIGHTLY: BackupPlan = BackupPlan {
-    hours: 24,
-    keep: BACKUPS_KEPT,
-};
+const NIGHTLY: BackupPlan = BackupPlan { hours: 24, keep: BACKUPS_KEPT };
 /// The age at which a service gets its first backup: its migrations and imports are usually over.
 const FIRST_BACKUP_AFTER: Span = Span::seconds(10 * 60);
 const HOUR: Span = Span::seconds(3_600);
@@ -49,19 +46,10 @@ impl NightlyUsage {
 impl Application {
     /// The time since the oldest known version or backup with this service.
     pub(super) fn age_of(&self, service: &ServiceName, now: Timestamp) -> Span {
-        let versions = self
-            .versions
-            .values()
-            .filter(|version| version.spec.services.iter().any(|one| one.name == *service));
-        let backups = self
-            .backups
-            .get(service)
-            .into_iter()
-            .flat_map(Backups::real_backups);
-        let first = versions
-            .map(|version| version.created)
-            .chain(backups.map(|backup| backup.at))
-            .min();
+        let versions =
+            self.versions.values().filter(|version| version.spec.services.iter().any(|one| one.name == *service));
+        let backups = self.backups.get(service).into_iter().flat_map(Backups::real_backups);
+        let first = versions.map(|version| version.created).chain(backups.map(|backup| backup.at)).min();
         now.since(first.unwrap_or(now))
     }
 }
@@ -74,9 +62,8 @@ impl Backups {
 
     /// The nightly backups that pacemakers store, oldest first.
     fn nightly(&self) -> impl DoubleEndedIterator<Item = &Backup> {
-        self.real_backups().filter(|backup| {
-            self.plan.is_none() && backup.by.is_none() && backup.place == BackupLocation::Pacemakers
-        })
+        self.real_backups()
+            .filter(|backup| self.plan.is_none() && backup.by.is_none() && backup.place == BackupLocation::Pacemakers)
     }
 
     /// True if no backup was made since `slot`, and none has failed recently.
@@ -85,28 +72,19 @@ impl Backups {
         let failed = failed.and_then(|ended| Some((ended.at, ended.failure.as_ref()?)));
         self.wanted.is_none()
             && self.last_regular().is_none_or(|last| last.at < slot)
-            && failed
-                .is_none_or(|(at, reason)| now.since(at) >= HOUR && !reason.ends_with(NO_SPACE))
+            && failed.is_none_or(|(at, reason)| now.since(at) >= HOUR && !reason.ends_with(NO_SPACE))
     }
 }
 
 impl State {
     /// The schedule in force for a service. A Redis has no nightly backups, because most are caches.
-    pub(crate) fn schedule_of(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Option<BackupPlan> {
+    pub(crate) fn schedule_of(&self, application: &Application, service: &ServiceName) -> Option<BackupPlan> {
         let backups = application.backups.get(service);
         let kind = self.kind_by_name(application, service);
         let has_nightly = self.supports(Feature::NightlyBackups)
             && kind.is_some_and(|kind| exported_data(kind.as_str()) != ExportedData::All)
             && self.check_backed_up(application, service).is_ok();
-        if has_nightly {
-            backups.map_or(Some(NIGHTLY), Backups::schedule)
-        } else {
-            backups?.plan
-        }
+        if has_nightly { backups.map_or(Some(NIGHTLY), Backups::schedule) } else { backups?.plan }
     }
 
     /// The same by the application's ID.
@@ -116,11 +94,7 @@ impl State {
 
     /// The services whose nightly backup is due. `utc_offset` is that of the leader's time zone, in seconds. A backup
     /// that was missed is made as soon as possible.
-    pub fn due_nightly(
-        &self,
-        now: Timestamp,
-        utc_offset: i32,
-    ) -> Vec<(ApplicationId, ServiceName)> {
+    pub fn due_nightly(&self, now: Timestamp, utc_offset: i32) -> Vec<(ApplicationId, ServiceName)> {
         let is_due = |application: &Application, service: &ServiceName| {
             let slot = last_slot(application.id, service, now, utc_offset);
             let backups = application.backups.get(service);
@@ -160,10 +134,7 @@ impl State {
     /// The oldest nightly backups that free this many bytes, as far as each service keeps its newest.
     pub fn surplus_backups(&self, mut bytes: u64) -> Vec<DeleteBackup> {
         let mut older = Vec::new();
-        for (application, service, backups) in self
-            .all_backups()
-            .filter(|(.., backups)| !backups.is_protected)
-        {
+        for (application, service, backups) in self.all_backups().filter(|(.., backups)| !backups.is_protected) {
             let others = backups.nightly().rev().skip(1);
             let others = others.filter(|backup| backups.last_good() != Some(backup.number));
             older.extend(others.map(|backup| (backup, application.id, service)));
@@ -183,9 +154,7 @@ impl State {
     }
 
     /// The backups of every service, with its application and name.
-    pub(crate) fn all_backups(
-        &self,
-    ) -> impl Iterator<Item = (&Application, &ServiceName, &Backups)> {
+    pub(crate) fn all_backups(&self) -> impl Iterator<Item = (&Application, &ServiceName, &Backups)> {
         self.applications.values().flat_map(|application| {
             let all = application.backups.iter();
             all.map(move |(service, backups)| (application, service, backups))
@@ -194,27 +163,12 @@ impl State {
 }
 
 /// The last time at which a service's nightly backup was due. It is the same time every night.
-fn last_slot(
-    id: ApplicationId,
-    service: &ServiceName,
-    now: Timestamp,
-    utc_offset: i32,
-) -> Timestamp {
+fn last_slot(id: ApplicationId, service: &ServiceName, now: Timestamp, utc_offset: i32) -> Timestamp {
     let digest = Digest::of(format!("{id} {service}").as_bytes()).to_string();
-    let digits = digest
-        .get(digest.len().saturating_sub(12)..)
-        .unwrap_or_default();
+    let digits = digest.get(digest.len().saturating_sub(12)..).unwrap_or_default();
     let hash = u64::from_str_radix(digits, 16).unwrap_or_default();
-    let slot = NIGHT_START
-        .0
-        .saturating_add(hash.checked_rem(NIGHT_LENGTH.0).unwrap_or_default());
-    let local = now
-        .0
-        .saturating_add_signed(i64::from(utc_offset).saturating_mul(1_000));
-    let since = local
-        .saturating_add(DAY.0)
-        .saturating_sub(slot)
-        .checked_rem(DAY.0)
-        .unwrap_or_default();
+    let slot = NIGHT_START.0.saturating_add(hash.checked_rem(NIGHT_LENGTH.0).unwrap_or_default());
+    let local = now.0.saturating_add_signed(i64::from(utc_offset).saturating_mul(1_000));
+    let since = local.saturating_add(DAY.0).saturating_sub(slot).checked_rem(DAY.0).unwrap_or_default();
     Timestamp(now.0.saturating_sub(since))
 }

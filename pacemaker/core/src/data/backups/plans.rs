@@ -10,8 +10,7 @@ use common::time::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{
-    BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER_SETS_KEPT, PROTECTED_PERIOD,
-    RECENT_BACKUP,
+    BACKUPS_KEPT, BACKUPS_MAX, BACKUPS_PER_OCCASION_MAX, CLUSTER_SETS_KEPT, PROTECTED_PERIOD, RECENT_BACKUP,
 };
 use crate::log_command::{AuditMessage, LogCommand};
 use crate::records::applications::Application;
@@ -44,13 +43,9 @@ impl LogCommand for PlanBackups {
         let application = change.state.find_application(self.application)?;
         change.state.check_backed_up(application, &self.service)?;
         let keep_range = 1..=BACKUPS_MAX;
-        if self
-            .plan
-            .is_some_and(|plan| plan.hours == 0 || !keep_range.contains(&plan.keep))
-        {
-            let reason = format!(
-                "a schedule needs at least an hour between backups, and must keep 1 to {BACKUPS_MAX} of them"
-            );
+        if self.plan.is_some_and(|plan| plan.hours == 0 || !keep_range.contains(&plan.keep)) {
+            let reason =
+                format!("a schedule needs at least an hour between backups, and must keep 1 to {BACKUPS_MAX} of them");
             return Err(RejectionCode::Invalid.with(reason));
         }
         let protocol = change.state.protocol;
@@ -64,11 +59,7 @@ impl LogCommand for PlanBackups {
 }
 
 impl Transition<'_> {
-    pub(crate) fn backups(
-        &mut self,
-        id: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<&mut Backups> {
+    pub(crate) fn backups(&mut self, id: ApplicationId, service: &ServiceName) -> Option<&mut Backups> {
         let application = self.application(id)?;
         let backups = application.backups.entry(service.clone()).or_default();
         backups.is_protected = application.protection.is_some();
@@ -89,35 +80,21 @@ impl Backups {
             .rfind(|one| matches!(one.consistency(), Some(FileConsistency::Frozen(_))))
             .map(|one| one.number);
         // After several deletions, the first backup has the real data, and later ones often that of an empty service.
-        let mut finals = self
-            .kept
-            .iter()
-            .filter(|one| one.occasion == Some(BackupReason::Deletion));
+        let mut finals = self.kept.iter().filter(|one| one.occasion == Some(BackupReason::Deletion));
         let first_final = finals.next().map(|backup| backup.number);
         let mut occasions = Vec::new();
-        let newest = self
-            .kept
-            .iter()
-            .map(|backup| backup.at)
-            .max()
-            .unwrap_or_default();
+        let newest = self.kept.iter().map(|backup| backup.at).max().unwrap_or_default();
         let is_protected = self.is_protected;
         self.kept.reverse();
         self.kept.retain(|backup| {
             // Young backups are not counted either, so that a flood of them displaces older ones only a week later.
-            if is_protected && newest.since(backup.at) <= Span(PROTECTED_PERIOD.0 + RECENT_BACKUP.0)
-            {
+            if is_protected && newest.since(backup.at) <= Span(PROTECTED_PERIOD.0 + RECENT_BACKUP.0) {
                 return true;
             }
-            if backup.by.as_deref() == Some(POINT_AUTHOR) && protocol.supports(Feature::Protection)
-            {
-                return newest.since(backup.at) <= PROTECTED_PERIOD
-                    || last_good == Some(backup.number);
+            if backup.by.as_deref() == Some(POINT_AUTHOR) && protocol.supports(Feature::Protection) {
+                return newest.since(backup.at) <= PROTECTED_PERIOD || last_good == Some(backup.number);
             }
-            if let Some(occasion) = backup
-                .occasion
-                .filter(|_| first_final != Some(backup.number))
-            {
+            if let Some(occasion) = backup.occasion.filter(|_| first_final != Some(backup.number)) {
                 occasions.push(occasion);
                 let same = occasions.iter().filter(|one| **one == occasion);
                 return same.count() <= BACKUPS_PER_OCCASION_MAX;
@@ -125,9 +102,7 @@ impl Backups {
             let is_requested = backup.by.is_some() && protocol.supports(Feature::NightlyBackups);
             let (count, limit) = match is_requested {
                 _ if backup.expires.is_some() => return true,
-                _ if backup.set.is_some_and(|set| set.is_for_cluster) => {
-                    (&mut cluster_count, CLUSTER_SETS_KEPT)
-                }
+                _ if backup.set.is_some_and(|set| set.is_for_cluster) => (&mut cluster_count, CLUSTER_SETS_KEPT),
                 true => (&mut requested_count, requested),
                 false => (&mut planned_count, planned),
             };
@@ -145,8 +120,7 @@ impl Backups {
         let has_elapsed = |at: Timestamp, hours: u32| now.since(at) >= BackupPlan::span(hours);
         let last = self.last_regular();
         let ended = self.ended.as_ref().filter(|ended| ended.failure.is_some());
-        last.is_none_or(|last| has_elapsed(last.at, plan.hours))
-            && ended.is_none_or(|ended| has_elapsed(ended.at, 1))
+        last.is_none_or(|last| has_elapsed(last.at, plan.hours)) && ended.is_none_or(|ended| has_elapsed(ended.at, 1))
     }
 
     /// Backups that were made as such, oldest first.
@@ -157,8 +131,7 @@ impl Backups {
     /// The last backup that counts for a schedule. Those for the cluster or for points do not, because they are dropped sooner.
     pub(super) fn last_regular(&self) -> Option<&Backup> {
         self.real_backups().rfind(|backup| {
-            backup.set.is_none_or(|set| !set.is_for_cluster)
-                && backup.by.as_deref() != Some(POINT_AUTHOR)
+            backup.set.is_none_or(|set| !set.is_for_cluster) && backup.by.as_deref() != Some(POINT_AUTHOR)
         })
     }
 
@@ -183,10 +156,9 @@ impl Backup {
             set: self.set,
             consistency: self.consistency().cloned(),
             copy: match (&self.copy, &self.place) {
-                (Some(name), BackupLocation::Beside { order, .. }) => Some(CopyView {
-                    name: name.clone(),
-                    order: *order,
-                }),
+                (Some(name), BackupLocation::Beside { order, .. }) => {
+                    Some(CopyView { name: name.clone(), order: *order })
+                }
                 _ => None,
             },
             data_at: Some(self.data_time()).filter(|at| *at != self.at),
@@ -198,9 +170,7 @@ impl Backup {
 impl State {
     /// The contents of backups that pacemakers keep.
     pub(crate) fn backup_contents(&self) -> impl Iterator<Item = &PackageReference> {
-        let stored = self
-            .backups()
-            .filter(|backup| backup.place == BackupLocation::Pacemakers);
+        let stored = self.backups().filter(|backup| backup.place == BackupLocation::Pacemakers);
         stored.map(|backup| &backup.content)
     }
 
@@ -210,11 +180,7 @@ impl State {
         let all = applications.flat_map(|application| application.backups.values());
         let all = all.flat_map(|backups| {
             let wanted = backups.wanted.iter();
-            backups
-                .kept
-                .iter()
-                .chain(wanted.filter_map(|wanted| wanted.source()))
-                .chain(backups.archive.files())
+            backups.kept.iter().chain(wanted.filter_map(|wanted| wanted.source())).chain(backups.archive.files())
         });
         all.chain(self.final_backups.iter().map(|one| &one.backup))
     }
@@ -222,14 +188,11 @@ impl State {
     /// The services that need a scheduled backup now.
     pub fn due_backups(&self, now: Timestamp) -> Vec<(ApplicationId, ServiceName)> {
         let all = self.applications.values().flat_map(|application| {
-            let due = application
-                .backups
-                .iter()
-                .filter(move |(service, backups)| {
-                    backups.is_due(now)
-                        && !self.is_moving(application, service)
-                        && self.check_not_lost(application, service).is_ok()
-                });
+            let due = application.backups.iter().filter(move |(service, backups)| {
+                backups.is_due(now)
+                    && !self.is_moving(application, service)
+                    && self.check_not_lost(application, service).is_ok()
+            });
             due.map(|(service, _)| (application.id, service.clone()))
         });
         all.collect()
@@ -249,20 +212,12 @@ impl State {
     }
 
     /// The backups of a service.
-    pub fn backups_of(
-        &self,
-        application: ApplicationId,
-        service: &ServiceName,
-    ) -> Option<&Backups> {
+    pub fn backups_of(&self, application: ApplicationId, service: &ServiceName) -> Option<&Backups> {
         self.applications.get(&application)?.backups.get(service)
     }
 
     /// Refuses a service that has no backups.
-    pub(crate) fn check_backed_up(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn check_backed_up(&self, application: &Application, service: &ServiceName) -> Result<(), Rejection> {
         application.check_not_managed()?;
         check_service(application, service)?;
         let mut services = application.services.iter();
@@ -290,15 +245,10 @@ impl State {
         number: Option<u64>,
     ) -> Result<Backup, Rejection> {
         let stored = self.backups_of(application, service);
-        let stored: Vec<&Backup> = stored
-            .into_iter()
-            .flat_map(Backups::by_preference)
-            .collect();
+        let stored: Vec<&Backup> = stored.into_iter().flat_map(Backups::by_preference).collect();
         let mut candidates = stored.iter().copied();
         let found = candidates.find(|backup| number.is_none_or(|number| backup.number == number));
-        if let Some((backup, node)) =
-            found.and_then(|backup| Some((backup.number, backup.left_on?)))
-        {
+        if let Some((backup, node)) = found.and_then(|backup| Some((backup.number, backup.left_on?))) {
             let reason = format!(
                 "backup {backup} of `{service}` stayed on node {node} at a takeover: start that machine, and wait until `pm service show` lists it on another"
             );

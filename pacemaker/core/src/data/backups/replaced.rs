@@ -40,9 +40,7 @@ impl LogCommand for DeleteBackup {
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let (application, service) = (self.application, &self.service);
         change.state.find_application(application)?;
-        let backup = change
-            .state
-            .backup(application, service, Some(self.number))?;
+        let backup = change.state.backup(application, service, Some(self.number))?;
         let Some(backups) = change.backups(application, service) else {
             return Ok(Outcome::Done);
         };
@@ -53,9 +51,7 @@ impl LogCommand for DeleteBackup {
         }
         backups.kept.retain(|stored| stored.number != self.number);
         // The alarm about a backup that failed its test ends with that backup.
-        backups
-            .tested
-            .take_if(|test| test.backup == self.number && test.failure.is_some());
+        backups.tested.take_if(|test| test.backup == self.number && test.failure.is_some());
         if let BackupLocation::Beside { order, .. } = backup.place {
             backups.discarded.insert(order);
         }
@@ -69,19 +65,16 @@ impl LogCommand for DeleteBackup {
 impl State {
     /// Replaced data that has been kept long enough.
     pub fn expired_backups(&self, now: Timestamp) -> Vec<DeleteBackup> {
-        let all = self
-            .all_backups()
-            .flat_map(|(application, service, backups)| {
-                let stored = backups.kept.iter();
-                let expired = stored.filter(|backup| {
-                    backup.left_on.is_none() && backup.expires.is_some_and(|at| at <= now)
-                });
-                expired.map(|backup| DeleteBackup {
-                    application: application.id,
-                    service: service.clone(),
-                    number: backup.number,
-                })
-            });
+        let all = self.all_backups().flat_map(|(application, service, backups)| {
+            let stored = backups.kept.iter();
+            let expired =
+                stored.filter(|backup| backup.left_on.is_none() && backup.expires.is_some_and(|at| at <= now));
+            expired.map(|backup| DeleteBackup {
+                application: application.id,
+                service: service.clone(),
+                number: backup.number,
+            })
+        });
         all.collect()
     }
 

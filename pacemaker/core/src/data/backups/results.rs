@@ -66,10 +66,7 @@ impl LogCommand for RecordBackup {
             change.state.record_object(location);
         }
         if let Some(moves) = wanted.moves() {
-            if change.state.supports(Feature::LiveMoves)
-                && self.outcome.is_ok()
-                && !change.state.is_node(moves.to)
-            {
+            if change.state.supports(Feature::LiveMoves) && self.outcome.is_ok() && !change.state.is_node(moves.to) {
                 return Err(stale("the target of the move was removed"));
             }
             self.record_move(change, moves);
@@ -98,10 +95,7 @@ impl LogCommand for RecordBackup {
 
 impl RecordBackup {
     /// The note about an order, without details.
-    pub fn of(
-        due: &DueBackup,
-        outcome: Result<Option<(PackageReference, BackupLocation)>, String>,
-    ) -> Self {
+    pub fn of(due: &DueBackup, outcome: Result<Option<(PackageReference, BackupLocation)>, String>) -> Self {
         Self {
             application: due.application,
             service: due.service.clone(),
@@ -115,9 +109,8 @@ impl RecordBackup {
     /// Forgets that the data was missing, and that its last backup failed for that reason.
     fn end_absence(&self, change: &mut Transition<'_>, order: &BackupOrder) {
         let (id, service) = (self.application, &self.service);
-        let was_missing = change.state.is_lost(id, service)
-            || change.state.is_dropped(id, service)
-            || order.server_order().is_some();
+        let was_missing =
+            change.state.is_lost(id, service) || change.state.is_dropped(id, service) || order.server_order().is_some();
         if was_missing
             && change.state.supports(Feature::IndependentRestores)
             && let Some(backups) = change.backups(id, service)
@@ -129,10 +122,7 @@ impl RecordBackup {
     /// Lets the application run again. After a failure, gives up the loaded files and the rest of the set.
     fn end_restore(&self, change: &mut Transition<'_>, order: &BackupOrder) {
         let (id, service) = (self.application, &self.service);
-        if let Some(application) = change
-            .application(id)
-            .filter(|_| order.stage == Some(OrderStage::Holding))
-        {
+        if let Some(application) = change.application(id).filter(|_| order.stage == Some(OrderStage::Holding)) {
             application.is_held = application.has_holding_order();
         }
         let server = change.image_server(id, service);
@@ -152,10 +142,7 @@ impl RecordBackup {
         }
         let others = change.state.rest_of_set(id, service, order);
         for other in others.iter().filter(|other| !other.order.is_switching()) {
-            change.cancel_order(
-                other,
-                &format!("could not restore `{service}` of the same set: {reason}"),
-            );
+            change.cancel_order(other, &format!("could not restore `{service}` of the same set: {reason}"));
         }
     }
 
@@ -190,13 +177,12 @@ impl Backups {
             at: now,
             failure,
             task: keeps_replaced.then(|| wanted.task()),
-            restored: wanted
-                .source()
-                .filter(|_| protocol.supports(Feature::DataJobs) && result.outcome.is_ok())
-                .map(|source| RestoredData {
+            restored: wanted.source().filter(|_| protocol.supports(Feature::DataJobs) && result.outcome.is_ok()).map(
+                |source| RestoredData {
                     backup: (source.place != BackupLocation::Archive).then_some(source.number),
                     at: source.data_time(),
-                }),
+                },
+            ),
         });
         let Ok(stored) = result.outcome.clone() else {
             return;
@@ -250,10 +236,7 @@ impl Backups {
     pub(crate) fn add(&mut self, backup: Backup) {
         self.last = self.last.saturating_add(1);
         // Only a backup that is older than the order that adds it, such as an adopted object, can precede others.
-        let is_older = self
-            .ended
-            .as_ref()
-            .is_some_and(|ended| backup.at < ended.at);
+        let is_older = self.ended.as_ref().is_some_and(|ended| backup.at < ended.at);
         let newer = self.kept.iter().rev();
         let newer = newer.take_while(|other| is_older && backup.at < other.at);
         let position = self.kept.len().saturating_sub(newer.count());

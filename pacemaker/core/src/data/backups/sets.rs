@@ -48,21 +48,15 @@ impl LogCommand for BackUpSet {
         let (state, id) = (&*change.state, self.application);
         let application = state.find_application(id)?;
         let names = application.services.iter().map(|one| one.name.clone());
-        let mut services: Vec<_> = names
-            .filter(|name| {
-                state.can_back_up(id, name) || state.loss_of(application, name).is_some()
-            })
-            .collect();
+        let mut services: Vec<_> =
+            names.filter(|name| state.can_back_up(id, name) || state.loss_of(application, name).is_some()).collect();
         let last = application.last_set.as_ref();
         let set = BackupSet {
             number: last.map_or(1, |last| last.number.saturating_add(1)),
             size: services.len(),
             is_for_cluster: self.is_for_cluster,
         };
-        let order = BackupOrder {
-            set: Some(set),
-            ..BackupOrder::backup(0)
-        };
+        let order = BackupOrder { set: Some(set), ..BackupOrder::backup(0) };
         let check = |service: &ServiceName| {
             state.check_not_lost(application, service)?;
             state.check_not_moving(application, service)?;
@@ -73,19 +67,10 @@ impl LogCommand for BackUpSet {
         }
         services.iter().try_for_each(check)?;
         if services.is_empty() {
-            let reason = format!(
-                "`{}` has no database or directory that can be backed up now",
-                application.name
-            );
+            let reason = format!("`{}` has no database or directory that can be backed up now", application.name);
             return Err(RejectionCode::Invalid.with(reason));
         }
-        change.order_set(
-            id,
-            services
-                .into_iter()
-                .map(|service| (service, order.clone()))
-                .collect(),
-        );
+        change.order_set(id, services.into_iter().map(|service| (service, order.clone())).collect());
         Ok(Outcome::Done)
     }
 }
@@ -103,24 +88,14 @@ impl LogCommand for RestoreSet {
         let application = state.find_application(id)?;
         let mut sets: BTreeMap<u64, Vec<_>> = BTreeMap::new();
         for (service, backups) in &application.backups {
-            for (set, backup) in backups
-                .real_backups()
-                .filter_map(|one| Some((one.set?, one)))
-            {
-                let order = BackupOrder {
-                    set: Some(set),
-                    ..BackupOrder::restore(backup.clone())
-                };
-                sets.entry(set.number)
-                    .or_default()
-                    .push((service.clone(), order));
+            for (set, backup) in backups.real_backups().filter_map(|one| Some((one.set?, one))) {
+                let order = BackupOrder { set: Some(set), ..BackupOrder::restore(backup.clone()) };
+                sets.entry(set.number).or_default().push((service.clone(), order));
             }
         }
         sets.retain(|number, orders| {
             self.set.is_none_or(|wanted| wanted == *number)
-                && orders
-                    .iter()
-                    .all(|(_, order)| order.set.is_some_and(|set| set.size == orders.len()))
+                && orders.iter().all(|(_, order)| order.set.is_some_and(|set| set.size == orders.len()))
         });
         let Some((_, orders)) = sets.pop_last() else {
             let reason = format!(
@@ -157,10 +132,7 @@ impl Transition<'_> {
     }
     fn order_set(&mut self, id: ApplicationId, orders: Vec<(ServiceName, BackupOrder)>) {
         let services = orders.iter().map(|(service, _)| service.clone()).collect();
-        let number = orders
-            .iter()
-            .find_map(|(_, order)| order.set)
-            .map_or(0, |set| set.number);
+        let number = orders.iter().find_map(|(_, order)| order.set).map_or(0, |set| set.number);
         for (service, order) in orders {
             self.submit_order(id, &service, order);
         }
@@ -169,10 +141,7 @@ impl Transition<'_> {
             && number > 0
         {
             let last = application.last_set.get_or_insert_default();
-            *last = LastSet {
-                number: last.number.max(number),
-                services,
-            };
+            *last = LastSet { number: last.number.max(number), services };
         }
     }
 }
@@ -185,20 +154,12 @@ impl State {
         own: &ServiceName,
         of: &BackupOrder,
     ) -> Vec<DueBackup> {
-        let all = self
-            .applications
-            .get(&application)
-            .into_iter()
-            .flat_map(|one| &one.backups);
+        let all = self.applications.get(&application).into_iter().flat_map(|one| &one.backups);
         let others = all.filter(|(service, _)| *service != own && of.set.is_some());
         others
             .filter_map(|(service, backups)| {
                 let order = backups.wanted.clone().filter(|order| order.set == of.set)?;
-                Some(DueBackup {
-                    application,
-                    service: service.clone(),
-                    order,
-                })
+                Some(DueBackup { application, service: service.clone(), order })
             })
             .collect()
     }
@@ -209,10 +170,6 @@ impl State {
             return due.order.stage == Some(OrderStage::Loaded);
         }
         let is_directory = |one: &DueBackup| self.is_directory(one.application, &one.service);
-        is_directory(due)
-            && !self
-                .rest_of_set(due.application, &due.service, &due.order)
-                .iter()
-                .all(is_directory)
+        is_directory(due) && !self.rest_of_set(due.application, &due.service, &due.order).iter().all(is_directory)
     }
 }

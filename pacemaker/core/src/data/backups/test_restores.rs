@@ -58,11 +58,7 @@ pub struct RecordTestRestore {
 
 impl LogCommand for RecordTestRestore {
     fn needs(&self) -> Option<Feature> {
-        Some(if self.test.is_of_archive() {
-            Feature::IndependentRestores
-        } else {
-            Feature::TemporaryBackups
-        })
+        Some(if self.test.is_of_archive() { Feature::IndependentRestores } else { Feature::TemporaryBackups })
     }
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
@@ -70,11 +66,7 @@ impl LogCommand for RecordTestRestore {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        if change
-            .state
-            .backups_of(self.application, &self.service)
-            .is_none()
-        {
+        if change.state.backups_of(self.application, &self.service).is_none() {
             return Err(stale(format!("`{}` was deleted", self.service)));
         }
         let shortened = |text: &String| truncate_message(text);
@@ -124,38 +116,22 @@ impl Backups {
             None => self.proven.is_some() || now.since(chain.since()) >= ARCHIVE_INTERVAL,
             Some(last) => {
                 let age = now.since(last.at);
-                let is_requested = newest
-                    .and_then(|backup| backup.by.as_deref())
-                    .is_some_and(|by| by != POINT_AUTHOR);
-                let follows_backup = self
-                    .proven
-                    .as_ref()
-                    .is_some_and(|proven| proven.at > last.at);
+                let is_requested = newest.and_then(|backup| backup.by.as_deref()).is_some_and(|by| by != POINT_AUTHOR);
+                let follows_backup = self.proven.as_ref().is_some_and(|proven| proven.at > last.at);
                 follows_backup && (is_requested || age >= ARCHIVE_INTERVAL)
-                    || age
-                        >= last
-                            .failure
-                            .as_ref()
-                            .map_or(RECOVERY_WINDOW, |_| RETRY_INTERVAL)
+                    || age >= last.failure.as_ref().map_or(RECOVERY_WINDOW, |_| RETRY_INTERVAL)
             }
         };
         is_due.then(|| Backup {
             restored_size: newest.and_then(|backup| backup.restored_size),
-            ..Backup::new(
-                chain.until(),
-                PackageReference::empty(),
-                BackupLocation::Archive,
-            )
+            ..Backup::new(chain.until(), PackageReference::empty(), BackupLocation::Archive)
         })
     }
 
     /// The test that the newest backup needs, and whether it can wait.
     fn next_test(&self, has_schema: bool, now: Timestamp) -> Option<(&Backup, TestDepth, bool)> {
         let newest = self.real_backups().next_back()?;
-        let is_untested = self
-            .tested
-            .as_ref()
-            .is_none_or(|test| test.backup != newest.number);
+        let is_untested = self.tested.as_ref().is_none_or(|test| test.backup != newest.number);
         if let Some(failed) = self.failed_test() {
             // Only a full test may end the alarm.
             let is_due = is_untested || now.since(failed.at) >= RETRY_INTERVAL;
@@ -182,27 +158,24 @@ impl State {
         if !self.supports(Feature::TemporaryBackups) {
             return Vec::new();
         }
-        let due = self
-            .all_backups()
-            .filter_map(|(application, service, backups)| {
-                let kind = self.kind_by_name(application, service)?;
-                let has_schema =
-                    database(kind.as_str()).is_some_and(|kind| !kind.client.tables.is_empty());
-                let (backup, depth, can_wait) = match backups.next_test(has_schema, now) {
-                    Some((backup, depth, can_wait)) => (backup.clone(), depth, can_wait),
-                    None if self.supports(Feature::IndependentRestores) => {
-                        (backups.untested_archive(now)?, TestDepth::Full, false)
-                    }
-                    None => return None,
-                };
-                self.may_test(application.id, service).then(|| DueTest {
-                    application: application.id,
-                    service: service.clone(),
-                    backup,
-                    depth,
-                    can_wait,
-                })
-            });
+        let due = self.all_backups().filter_map(|(application, service, backups)| {
+            let kind = self.kind_by_name(application, service)?;
+            let has_schema = database(kind.as_str()).is_some_and(|kind| !kind.client.tables.is_empty());
+            let (backup, depth, can_wait) = match backups.next_test(has_schema, now) {
+                Some((backup, depth, can_wait)) => (backup.clone(), depth, can_wait),
+                None if self.supports(Feature::IndependentRestores) => {
+                    (backups.untested_archive(now)?, TestDepth::Full, false)
+                }
+                None => return None,
+            };
+            self.may_test(application.id, service).then(|| DueTest {
+                application: application.id,
+                service: service.clone(),
+                backup,
+                depth,
+                can_wait,
+            })
+        });
         due.collect()
     }
 
@@ -214,9 +187,7 @@ impl State {
                 && !self.is_being_deleted(application)
                 && self.silent_machine(application, service).is_none()
                 && !self.is_moving(application, service)
-                && self
-                    .server_of(id, service)
-                    .is_none_or(|server| server.upgrade.is_none())
+                && self.server_of(id, service).is_none_or(|server| server.upgrade.is_none())
                 && self.can_back_up(id, service)
         })
     }

@@ -34,16 +34,12 @@ impl State {
         let zone = primary.map(|node| &node.node.description.zone);
         let nodes = self.nodes.values().filter(|node| {
             let id = node.node.id;
-            Some(id) != owner.data_node
-                && !record.former.contains_key(&id)
-                && self.can_take_files(owner, id)
+            Some(id) != owner.data_node && !record.former.contains_key(&id) && self.can_take_files(owner, id)
         });
         let mut nodes: Vec<_> = nodes.collect();
         nodes.sort_by_key(|node| {
             (
-                record
-                    .complete
-                    .is_none_or(|(copy, _)| copy.node != node.node.id),
+                record.complete.is_none_or(|(copy, _)| copy.node != node.node.id),
                 record.is_wanted && Some(&node.node.description.zone) == zone,
                 node.instances.len(),
             )
@@ -65,31 +61,22 @@ impl State {
     /// The command that moves the files of an application.
     pub fn move_of(&self, owner: ApplicationId, node: NodeId) -> Option<MoveFiles> {
         let (application, service) = self.service_with_files(owner)?;
-        Some(MoveFiles {
-            application,
-            service: service.clone(),
-            node,
-        })
+        Some(MoveFiles { application, service: service.clone(), node })
     }
 
     /// True while a user moves files from a node.
     pub fn has_manual_move_from(&self, node: NodeId) -> bool {
         let mut orders = self.applications.values().flat_map(Application::orders);
-        orders.any(|order| {
-            order.moves().is_some_and(|moves| moves.from == node)
-                && order.by.as_deref() != Some(PLATFORM)
-        })
+        orders
+            .any(|order| order.moves().is_some_and(|moves| moves.from == node) && order.by.as_deref() != Some(PLATFORM))
     }
 
     /// True while files are leaving a node, or its drain has files or standbys that can leave.
     pub fn is_moving_data_from(&self, node: NodeId) -> bool {
         self.applications.values().any(|owner| {
             let mut moves = owner.orders().filter_map(|order| order.moves());
-            let standby = self
-                .active_standby(owner.id)
-                .and_then(|(_, one)| one.complete);
-            let has_standby =
-                standby.is_some_and(|(copy, _)| copy.node == node) && self.is_being_emptied(node);
+            let standby = self.active_standby(owner.id).and_then(|(_, one)| one.complete);
+            let has_standby = standby.is_some_and(|(copy, _)| copy.node == node) && self.is_being_emptied(node);
             moves.any(|moves| moves.from == node)
                 || (has_standby || self.drained_node_of(owner) == Some(node))
                     && !self.nodes_for_files(owner.id).is_empty()

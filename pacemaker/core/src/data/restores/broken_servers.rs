@@ -45,21 +45,10 @@ impl LogCommand for EmptyServer {
         let Some((order, files)) = order.zip(change.state.replaceable_files(self)) else {
             return Err(stale("the server's files cannot be set aside now"));
         };
-        let place = BackupLocation::Beside {
-            order: order.loaded_number(),
-            is_part: false,
-        };
-        change.swap_server_files(
-            &files,
-            Backup::new(change.now(), PackageReference::empty(), place),
-        );
-        let number = change
-            .state
-            .backups_of(files.application, &files.service)
-            .map(|backups| backups.orders);
-        if let Some(order) = change
-            .backups(id, service)
-            .and_then(|backups| backups.wanted.as_mut())
+        let place = BackupLocation::Beside { order: order.loaded_number(), is_part: false };
+        change.swap_server_files(&files, Backup::new(change.now(), PackageReference::empty(), place));
+        let number = change.state.backups_of(files.application, &files.service).map(|backups| backups.orders);
+        if let Some(order) = change.backups(id, service).and_then(|backups| backups.wanted.as_mut())
             && let OrderKind::Restore { server_order, .. } = &mut order.kind
         {
             *server_order = number;
@@ -72,19 +61,13 @@ impl State {
     /// The directory of a service's managed server.
     fn server_files(&self, id: ApplicationId, service: &ServiceName) -> Option<ServiceReference> {
         let server = self.server_of(id, service)?;
-        Some(ServiceReference {
-            application: server.id,
-            service: server.directory_names().next()?.clone(),
-        })
+        Some(ServiceReference { application: server.id, service: server.directory_names().next()?.clone() })
     }
 
     /// The directory that a restore may set aside. None if it has done so, or could not replace all data in it.
     pub fn replaceable_files(&self, restore: &EmptyServer) -> Option<ServiceReference> {
         let (id, service) = (restore.application, &restore.service);
-        let (order, server) = (
-            self.pending_order(id, service, restore.order)?,
-            self.server_of(id, service)?,
-        );
+        let (order, server) = (self.pending_order(id, service, restore.order)?, self.server_of(id, service)?);
         let is_possible = self.supports(Feature::IndependentRestores)
             && matches!(&order.kind, OrderKind::Restore { source, server_order: None } if source.is_stored())
             && order.stage.is_none()
@@ -109,26 +92,15 @@ impl State {
 
     /// True while the files of a service's managed server are being swapped.
     pub fn is_swapping_server(&self, id: ApplicationId, service: &ServiceName) -> bool {
-        let mut orders = self
-            .server_of(id, service)
-            .into_iter()
-            .flat_map(Application::orders);
+        let mut orders = self.server_of(id, service).into_iter().flat_map(Application::orders);
         orders.any(BackupOrder::loads_backup)
     }
 }
 
 impl Transition<'_> {
     /// Gives a server its files back after a restore has failed, if that had set them aside.
-    pub(crate) fn return_server_files(
-        &mut self,
-        id: ApplicationId,
-        service: &ServiceName,
-        restore: &BackupOrder,
-    ) {
-        if let Some((order, files)) = restore
-            .server_order()
-            .zip(self.state.server_files(id, service))
-        {
+    pub(crate) fn return_server_files(&mut self, id: ApplicationId, service: &ServiceName, restore: &BackupOrder) {
+        if let Some((order, files)) = restore.server_order().zip(self.state.server_files(id, service)) {
             self.swap_back(&files, order);
         }
     }
@@ -138,15 +110,9 @@ impl Transition<'_> {
         let served = self.state.served_by(server);
         // Files that a user restores have a number.
         if swap.source().is_some_and(|files| files.number == 0)
-            && let Some(ServiceReference {
-                application,
-                service,
-            }) = served
+            && let Some(ServiceReference { application, service }) = served
             && let Some(files) = self.state.server_files(*application, service)
-            && self
-                .state
-                .backups_of(*application, service)
-                .and_then(|backups| backups.wanted.as_ref()?.server_order())
+            && self.state.backups_of(*application, service).and_then(|backups| backups.wanted.as_ref()?.server_order())
                 != Some(swap.order)
         {
             self.swap_back(&files, swap.order);
@@ -154,17 +120,10 @@ impl Transition<'_> {
     }
 
     fn swap_back(&mut self, files: &ServiceReference, order: u64) {
-        let place = BackupLocation::Beside {
-            order,
-            is_part: false,
-        };
-        let backups = self
-            .state
-            .backups_of(files.application, &files.service)
-            .filter(|backups| backups.wanted.is_none());
-        if let Some(earlier) =
-            backups.and_then(|backups| backups.kept.iter().find(|kept| kept.place == place))
-        {
+        let place = BackupLocation::Beside { order, is_part: false };
+        let backups =
+            self.state.backups_of(files.application, &files.service).filter(|backups| backups.wanted.is_none());
+        if let Some(earlier) = backups.and_then(|backups| backups.kept.iter().find(|kept| kept.place == place)) {
             self.swap_server_files(files, earlier.clone());
         }
     }

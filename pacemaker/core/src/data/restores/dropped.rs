@@ -39,11 +39,7 @@ impl LogCommand for RecordDropped {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        if change
-            .state
-            .last_order_if_idle(self.application, &self.service)
-            != Some(self.last_order)
-        {
+        if change.state.last_order_if_idle(self.application, &self.service) != Some(self.last_order) {
             return Err(stale("the database may have been restored since"));
         }
         if let Some(backups) = change.backups(self.application, &self.service) {
@@ -68,10 +64,8 @@ impl State {
     /// The applications with a job that has failed or was aborted within this time.
     pub fn recently_failed(&self, within: Span, now: Timestamp) -> BTreeSet<ApplicationId> {
         let jobs = self.jobs.values().map(|record| &record.job);
-        let failed = jobs.filter(|job| {
-            job.state != JobState::Succeeded
-                && job.finished.is_some_and(|at| now.since(at) < within)
-        });
+        let failed = jobs
+            .filter(|job| job.state != JobState::Succeeded && job.finished.is_some_and(|at| now.since(at) < within));
         failed.map(|job| job.application).collect()
     }
 
@@ -88,28 +82,19 @@ impl State {
 
     /// True if the leader has found that the server of a service lacks its database.
     pub fn is_dropped(&self, id: ApplicationId, service: &ServiceName) -> bool {
-        self.backups_of(id, service)
-            .is_some_and(|backups| backups.is_dropped)
+        self.backups_of(id, service).is_some_and(|backups| backups.is_dropped)
     }
 
     /// Why the data of a service is missing, whether it was lost or dropped, and what to do.
-    pub(crate) fn absence_of(
-        &self,
-        application: &Application,
-        service: &ServiceName,
-    ) -> Option<String> {
-        self.loss_of(application, service)
-            .or_else(|| self.describe_drop(application, service))
+    pub(crate) fn absence_of(&self, application: &Application, service: &ServiceName) -> Option<String> {
+        self.loss_of(application, service).or_else(|| self.describe_drop(application, service))
     }
 
     /// One sentence for each dropped database.
     pub(crate) fn problems_of_drops(&self) -> impl Iterator<Item = String> {
         self.all_backups().filter_map(|(application, service, _)| {
             let reason = self.describe_drop(application, service)?;
-            Some(format!(
-                "The data of `{service}` of `{}` is missing: {reason}.",
-                application.name
-            ))
+            Some(format!("The data of `{service}` of `{}` is missing: {reason}.", application.name))
         })
     }
 
@@ -117,21 +102,13 @@ impl State {
         if !self.is_dropped(application.id, service) {
             return None;
         }
-        let restore = format!(
-            "pm service restore {} {service}",
-            self.typed(application.id)
-        );
-        let best = self
-            .copies_of(application, service)
-            .into_iter()
-            .find(DataCopy::is_stored);
+        let restore = format!("pm service restore {} {service}", self.typed(application.id));
+        let best = self.copies_of(application, service).into_iter().find(DataCopy::is_stored);
         let backup = best.map_or_else(
             || "there is no backup".to_owned(),
             |copy| format!("`{restore}` restores {}", copy.dated_name()),
         );
-        Some(format!(
-            "its server no longer has the database; {backup}, and `{restore} --empty` creates an empty one"
-        ))
+        Some(format!("its server no longer has the database; {backup}, and `{restore} --empty` creates an empty one"))
     }
 }
 
@@ -142,10 +119,7 @@ impl Transition<'_> {
             return;
         };
         application.needs_release = true;
-        if let Some(version) = application
-            .current
-            .and_then(|current| application.versions.get_mut(&current))
-        {
+        if let Some(version) = application.current.and_then(|current| application.versions.get_mut(&current)) {
             version.is_released = false;
         }
     }

@@ -32,10 +32,7 @@ impl LogCommand for CopyBackup {
     const NEEDS: Option<Feature> = Some(Feature::TemporaryBackups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let text = format!(
-            "restored a backup of `{}` as the copy `{}`",
-            self.service, self.name
-        );
+        let text = format!("restored a backup of `{}` as the copy `{}`", self.service, self.name);
         Some(AuditMessage::application(self.application, text))
     }
 
@@ -67,14 +64,9 @@ impl CopyBackup {
             let copies = backups.kept.iter().filter(|backup| backup.copy.is_some());
             copies.map(move |backup| (of, backup))
         });
-        let mut taken = all
-            .clone()
-            .filter(|(_, backup)| backup.copy.as_ref() == Some(name));
+        let mut taken = all.clone().filter(|(_, backup)| backup.copy.as_ref() == Some(name));
         let has_no_copies = |kind| exported_data(kind) == ExportedData::All || runs_in_image(kind);
-        let reason = if kind
-            .as_ref()
-            .is_some_and(|kind| has_no_copies(kind.as_str()))
-        {
+        let reason = if kind.as_ref().is_some_and(|kind| has_no_copies(kind.as_str())) {
             format!("`{service}` cannot have copies: restore its backup into another application")
         } else if application.services.iter().any(|one| one.name == *name) {
             format!("`{name}` is the name of a service: choose another one for the copy")

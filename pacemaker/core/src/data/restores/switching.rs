@@ -36,12 +36,7 @@ pub struct RecordLoaded {
 impl RecordLoaded {
     /// The note about an order.
     pub fn of(due: &DueBackup) -> Self {
-        Self {
-            application: due.application,
-            service: due.service.clone(),
-            order: due.order.order,
-            is_undone: false,
-        }
+        Self { application: due.application, service: due.service.clone(), order: due.order.order, is_undone: false }
     }
 }
 
@@ -58,10 +53,7 @@ impl LogCommand for RecordLoaded {
         let order = change.state.pending_order(id, &self.service, self.order);
         let order = order.ok_or_else(|| stale(format!("order {} has ended", self.order)))?;
         if self.is_undone {
-            if let Some(order) = change
-                .backups(id, &self.service)
-                .and_then(|one| one.wanted.as_mut())
-            {
+            if let Some(order) = change.backups(id, &self.service).and_then(|one| one.wanted.as_mut()) {
                 order.stage = None;
             }
             if let Some(application) = change.application(id) {
@@ -77,25 +69,10 @@ impl LogCommand for RecordLoaded {
             change.set_stage(id, &self.service, OrderStage::Loaded);
             return Ok(Outcome::Done);
         }
-        let services: Vec<_> = others
-            .iter()
-            .map(|other| &other.service)
-            .chain([&self.service])
-            .collect();
-        let holds = order.moves().is_some()
-            || services
-                .iter()
-                .any(|service| change.state.uses_directory(id, service));
+        let services: Vec<_> = others.iter().map(|other| &other.service).chain([&self.service]).collect();
+        let holds = order.moves().is_some() || services.iter().any(|service| change.state.uses_directory(id, service));
         for service in services {
-            change.set_stage(
-                id,
-                service,
-                if holds {
-                    OrderStage::Holding
-                } else {
-                    OrderStage::Switching
-                },
-            );
+            change.set_stage(id, service, if holds { OrderStage::Holding } else { OrderStage::Switching });
         }
         Ok(Outcome::Done)
     }
@@ -104,40 +81,27 @@ impl LogCommand for RecordLoaded {
 impl State {
     /// True for files, on a node or on shared storage.
     pub fn is_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
-        let kind = self
-            .applications
-            .get(&id)
-            .and_then(|one| self.kind_by_name(one, service));
+        let kind = self.applications.get(&id).and_then(|one| self.kind_by_name(one, service));
         kind.is_some_and(|kind| kind.as_str() == FILESYSTEM)
     }
 
     fn uses_directory(&self, id: ApplicationId, service: &ServiceName) -> bool {
         let current = self.current_version_of(id);
         self.is_directory(id, service)
-            && current
-                .is_some_and(|version| version.spec.services.iter().any(|one| one.name == *service))
+            && current.is_some_and(|version| version.spec.services.iter().any(|one| one.name == *service))
     }
 }
 
 impl Application {
     /// True while a restore or a move needs it stopped.
     pub(crate) fn has_holding_order(&self) -> bool {
-        self.orders()
-            .any(|order| order.stage == Some(OrderStage::Holding))
+        self.orders().any(|order| order.stage == Some(OrderStage::Holding))
     }
 }
 
 impl Transition<'_> {
-    pub(crate) fn set_stage(
-        &mut self,
-        id: ApplicationId,
-        service: &ServiceName,
-        stage: OrderStage,
-    ) {
-        if let Some(order) = self
-            .backups(id, service)
-            .and_then(|one| one.wanted.as_mut())
-        {
+    pub(crate) fn set_stage(&mut self, id: ApplicationId, service: &ServiceName, stage: OrderStage) {
+        if let Some(order) = self.backups(id, service).and_then(|one| one.wanted.as_mut()) {
             order.stage = Some(stage);
         }
         if stage != OrderStage::Loaded
@@ -145,10 +109,7 @@ impl Transition<'_> {
         {
             (server.is_held, server.is_resuming) = (true, true);
         }
-        if let Some(application) = self
-            .application(id)
-            .filter(|_| stage == OrderStage::Holding)
-        {
+        if let Some(application) = self.application(id).filter(|_| stage == OrderStage::Holding) {
             (application.is_held, application.is_resuming) = (true, true);
             // They would go on writing to the old files, and report success.
             self.end_runs(id);
@@ -158,11 +119,7 @@ impl Transition<'_> {
     /// Stops holding requests once the application runs again, or has evidently failed to.
     pub(crate) fn end_resuming(&mut self, id: ApplicationId) {
         let state = &*self.state;
-        let Some(application) = state
-            .applications
-            .get(&id)
-            .filter(|one| one.is_resuming && !one.is_held)
-        else {
+        let Some(application) = state.applications.get(&id).filter(|one| one.is_resuming && !one.is_held) else {
             return;
         };
         let is_done = state.is_missing_data(application)
@@ -171,9 +128,7 @@ impl Transition<'_> {
                     let is_starting = version.goal == VersionGoal::Running
                         && version.quantity(&spec.name) > 0
                         && state.has_feasible_node(spec, &[])
-                        && !state
-                            .instances_of(version)
-                            .any(|one| one.assigned && one.instance_type == spec.name);
+                        && !state.instances_of(version).any(|one| one.assigned && one.instance_type == spec.name);
                     !is_starting && is_type_settled(state, application, version, spec)
                 })
             });

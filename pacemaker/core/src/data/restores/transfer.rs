@@ -24,11 +24,7 @@ impl LogCommand for RecordTransfer {
     const NEEDS: Option<Feature> = Some(Feature::Backups);
 
     fn audit(&self, _state: &State) -> Option<AuditMessage> {
-        let action = if self.is_import {
-            "imported data into"
-        } else {
-            "exported data from"
-        };
+        let action = if self.is_import { "imported data into" } else { "exported data from" };
         let text = format!("{action} `{}`", self.service);
         Some(AuditMessage::application(self.application, text))
     }

@@ -96,8 +96,7 @@ impl State {
     pub fn active_standby(&self, id: ApplicationId) -> Option<(NodeId, &FileStandby)> {
         let owner = self.applications.get(&id)?;
         let node = self.node_of_steady_files(owner);
-        node.zip(Some(&*owner.file_standby))
-            .filter(|(_, record)| record.is_wanted)
+        node.zip(Some(&*owner.file_standby)).filter(|(_, record)| record.is_wanted)
     }
 
     /// True if a node should give its standbys to other nodes. One that reboots keeps them.
@@ -112,12 +111,8 @@ impl State {
             && owner.current.is_some()
             && owner.lost.is_empty()
             && owner.directory_names().next().is_some()
-            && owner
-                .orders()
-                .all(|order| order.moves().is_none() && !order.is_switching());
-        owner
-            .data_node
-            .filter(|node| is_steady && !self.is_silent(*node))
+            && owner.orders().all(|order| order.moves().is_none() && !order.is_switching());
+        owner.data_node.filter(|node| is_steady && !self.is_silent(*node))
     }
 }
 
@@ -152,11 +147,7 @@ impl Transition<'_> {
     }
 
     /// Changes a standby, and tells the nodes to delete the copies that it no longer has, with their indexes.
-    pub(crate) fn update_file_standby(
-        &mut self,
-        id: ApplicationId,
-        update: impl FnOnce(&mut FileStandby),
-    ) {
+    pub(crate) fn update_file_standby(&mut self, id: ApplicationId, update: impl FnOnce(&mut FileStandby)) {
         let Some(owner) = self.application(id) else {
             return;
         };

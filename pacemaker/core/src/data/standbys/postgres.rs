@@ -101,9 +101,8 @@ impl LogCommand for SetStandby {
         owner.check_not_managed()?;
         check_service(owner, service)?;
         if state.owner_of_files(owner, service).is_err() {
-            let reason = format!(
-                "`{service}` cannot have a standby, because its data is not on a machine of the cluster"
-            );
+            let reason =
+                format!("`{service}` cannot have a standby, because its data is not on a machine of the cluster");
             return Err(RejectionCode::Invalid.with(reason));
         }
         if !state.has_archive(owner.id, service) {
@@ -122,10 +121,7 @@ impl LogCommand for SetStandby {
 
 impl LogCommand for StepReplication {
     fn needs(&self) -> Option<Feature> {
-        if matches!(
-            self.step,
-            ReplicationStep::UpdateStandby | ReplicationStep::EndUpdate(_)
-        ) {
+        if matches!(self.step, ReplicationStep::UpdateStandby | ReplicationStep::EndUpdate(_)) {
             return Some(Feature::MinorUpdates);
         }
         Some(Feature::DatabaseStandby)
@@ -137,10 +133,7 @@ impl LogCommand for StepReplication {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let server = change.state.find_application(self.server)?;
-        let current = server
-            .replication
-            .as_deref()
-            .filter(|one| one.epoch == self.epoch);
+        let current = server.replication.as_deref().filter(|one| one.epoch == self.epoch);
         let (Some(mut record), Some(mut primary)) = (current.cloned(), server.data_node) else {
             return Err(stale("the roles of the servers have changed"));
         };
@@ -173,11 +166,7 @@ impl LogCommand for StepReplication {
 
 impl Replication {
     /// Takes a step. Returns true if it changes a role.
-    fn apply_step(
-        &mut self,
-        step: &ReplicationStep,
-        primary: &mut NodeId,
-    ) -> Result<bool, Rejection> {
+    fn apply_step(&mut self, step: &ReplicationStep, primary: &mut NodeId) -> Result<bool, Rejection> {
         match (step, self.standby, self.phase) {
             (ReplicationStep::Place(node), ..) if self.is_wanted && node != primary => {
                 self.replace_standby(Some(*node));
@@ -221,8 +210,7 @@ impl Replication {
 
     /// Retires the standby, and lets a node take its place.
     fn replace_standby(&mut self, node: Option<NodeId>) {
-        self.retired
-            .extend(std::mem::replace(&mut self.standby, node));
+        self.retired.extend(std::mem::replace(&mut self.standby, node));
         self.retired.retain(|retired| Some(*retired) != node);
         (self.phase, self.trouble) = (StandbyPhase::Joining, None);
     }
@@ -269,9 +257,7 @@ impl Transition<'_> {
         let id = target.application;
         let owner = self.state.applications.get(&id);
         let versions = owner.into_iter().flat_map(|owner| owner.versions.values());
-        let before = versions
-            .rev()
-            .find(|one| one.number != target.version && one.credentials.is_some());
+        let before = versions.rev().find(|one| one.number != target.version && one.credentials.is_some());
         let before = before.map(|one| one.spec.clone());
         let Some(next) = owner.and_then(|owner| owner.versions.get(&target.version)) else {
             return all;
@@ -280,11 +266,7 @@ impl Transition<'_> {
         for service in &next.services {
             let name = &service.name;
             let is_wanted = has_standby_key(&next, service);
-            if is_wanted
-                != before
-                    .as_ref()
-                    .is_some_and(|spec| has_standby_key(spec, service))
-            {
+            if is_wanted != before.as_ref().is_some_and(|spec| has_standby_key(spec, service)) {
                 self.want_standby_of(id, name, is_wanted);
             }
             if self.state.wants_standby(id, name)
@@ -302,8 +284,7 @@ impl Transition<'_> {
     fn want_standby_of(&mut self, id: ApplicationId, service: &ServiceName, is_wanted: bool) {
         let state = &*self.state;
         let application = state.applications.get(&id);
-        let Some((owner, _)) = application.and_then(|one| state.owner_of_files(one, service).ok())
-        else {
+        let Some((owner, _)) = application.and_then(|one| state.owner_of_files(one, service).ok()) else {
             return;
         };
         if state.has_archive(id, service) {
@@ -316,15 +297,11 @@ impl Transition<'_> {
     fn want_standby(&mut self, id: ApplicationId, is_wanted: bool) {
         let server = self.state.applications.get(&id);
         let server = server.filter(|server| server.wanted_standby().is_some() != is_wanted);
-        let Some((record, primary)) =
-            server.and_then(|server| Some((server.replication.clone(), server.data_node?)))
+        let Some((record, primary)) = server.and_then(|server| Some((server.replication.clone(), server.data_node?)))
         else {
             return;
         };
-        let mut record = Replication {
-            is_wanted,
-            ..*record.unwrap_or_default()
-        };
+        let mut record = Replication { is_wanted, ..*record.unwrap_or_default() };
         record.replace_standby(None);
         self.next_epoch(&mut record);
         if record.destination.take().is_some() {
@@ -336,8 +313,7 @@ impl Transition<'_> {
     /// Keeps a standby from taking over until it has caught up again, because its primary gets other data.
     pub(crate) fn unpair(&mut self, id: ApplicationId) {
         let server = self.state.applications.get(&id);
-        if let Some((mut record, primary)) =
-            server.and_then(|server| server.replication.clone().zip(server.data_node))
+        if let Some((mut record, primary)) = server.and_then(|server| server.replication.clone().zip(server.data_node))
         {
             record.phase = StandbyPhase::Joining;
             self.next_epoch(&mut record);
@@ -346,13 +322,8 @@ impl Transition<'_> {
     }
 
     /// Begins to move a primary that has a standby.
-    pub(crate) fn begin_switchover(
-        &mut self,
-        id: ApplicationId,
-        node: NodeId,
-    ) -> Result<Outcome, Rejection> {
-        self.state
-            .check_destination(self.state.find_application(id)?, node)?;
+    pub(crate) fn begin_switchover(&mut self, id: ApplicationId, node: NodeId) -> Result<Outcome, Rejection> {
+        self.state.check_destination(self.state.find_application(id)?, node)?;
         if let Some(server) = self.application(id) {
             if let Some(orders) = server.directory_backups() {
                 orders.orders = orders.orders.saturating_add(1);
@@ -366,10 +337,7 @@ impl Transition<'_> {
 
     /// Gives up the move of a primary.
     pub(crate) fn cancel_switchover(&mut self, id: ApplicationId, reason: &str) {
-        if let Some(record) = self
-            .application(id)
-            .and_then(|server| server.replication.as_mut())
-        {
+        if let Some(record) = self.application(id).and_then(|server| server.replication.as_mut()) {
             record.destination = None;
         }
         self.end_switchover(id, Some(reason));
@@ -377,29 +345,18 @@ impl Transition<'_> {
 
     fn end_switchover(&mut self, id: ApplicationId, failure: Option<&str>) {
         let at = self.now();
-        if let Some(orders) = self
-            .application(id)
-            .and_then(Application::directory_backups)
-        {
+        if let Some(orders) = self.application(id).and_then(Application::directory_backups) {
             let failure = failure.map(truncate_message);
-            orders.ended = Some(EndedOrder {
-                order: orders.orders,
-                at,
-                failure,
-                task: Some(OrderView::Move),
-                restored: None,
-            });
+            orders.ended =
+                Some(EndedOrder { order: orders.orders, at, failure, task: Some(OrderView::Move), restored: None });
         }
     }
 
     /// Takes a node that is being removed out of all pairs. A standby that is in sync succeeds a primary there.
     pub(crate) fn remove_from_pairs(&mut self, node: NodeId) {
         let servers = self.state.applications.values();
-        let pairs = servers
-            .filter_map(|one| Some((one.id, one.data_node?, one.replication.as_deref()?.clone())));
-        let affected = pairs.filter(|(_, primary, record)| {
-            *primary == node || record.members().any(|one| one == node)
-        });
+        let pairs = servers.filter_map(|one| Some((one.id, one.data_node?, one.replication.as_deref()?.clone())));
+        let affected = pairs.filter(|(_, primary, record)| *primary == node || record.members().any(|one| one == node));
         for (id, mut primary, mut record) in affected.collect::<Vec<_>>() {
             let had_role = primary == node || record.standby == Some(node);
             if primary == node {
@@ -429,24 +386,11 @@ impl Transition<'_> {
     /// Stores the roles, and gives exactly the nodes that have one an instance.
     fn set_servers(&mut self, id: ApplicationId, primary: NodeId, record: Option<Replication>) {
         let mut missing: Vec<NodeId> = record.iter().flat_map(Replication::members).collect();
-        let before = self
-            .state
-            .applications
-            .get(&id)
-            .and_then(|server| server.replication.as_deref());
-        let mut old_nodes: Vec<NodeId> =
-            before.into_iter().flat_map(Replication::members).collect();
+        let before = self.state.applications.get(&id).and_then(|server| server.replication.as_deref());
+        let mut old_nodes: Vec<NodeId> = before.into_iter().flat_map(Replication::members).collect();
         old_nodes.retain(|node| *node != primary && !missing.contains(node));
-        let quantity = if record.as_ref().is_some_and(|one| one.standby.is_some()) {
-            2
-        } else {
-            1
-        };
-        let key = self
-            .state
-            .nodes
-            .get(&primary)
-            .map(|node| node.node.description.key.clone());
+        let quantity = if record.as_ref().is_some_and(|one| one.standby.is_some()) { 2 } else { 1 };
+        let key = self.state.nodes.get(&primary).map(|node| node.node.description.key.clone());
         // Assignments name the place of each server.
         let index = self.index();
         for node in missing.iter().copied().chain([primary]) {
@@ -462,10 +406,7 @@ impl Transition<'_> {
             if key.is_some() {
                 version.pin_to_data_node(key.as_deref());
             }
-            version
-                .quantities
-                .values_mut()
-                .for_each(|count| *count = quantity);
+            version.quantities.values_mut().for_each(|count| *count = quantity);
         }
         let server = self.state.applications.get(&id);
         let Some(version) = server.and_then(Application::current_version) else {
@@ -473,10 +414,8 @@ impl Transition<'_> {
         };
         let instances = || self.state.instances_of(version).filter(|one| one.assigned);
         missing.retain(|node| instances().all(|one| one.node != *node));
-        let surplus: Vec<InstanceId> = instances()
-            .filter(|one| old_nodes.contains(&one.node))
-            .map(|one| one.id)
-            .collect();
+        let surplus: Vec<InstanceId> =
+            instances().filter(|one| old_nodes.contains(&one.node)).map(|one| one.id).collect();
         let target = VersionTarget::new(id, version.number);
         let instance_type = version.quantities.keys().next().cloned();
         for instance in surplus {
@@ -494,10 +433,7 @@ impl State {
     pub(crate) fn is_reached_directly(&self, server: &Application) -> bool {
         self.supports(Feature::DirectConnections)
             && server.replication.is_none()
-            && server
-                .serves
-                .as_ref()
-                .is_some_and(|served| !self.is_adding_standby(served.application, &served.service))
+            && server.serves.as_ref().is_some_and(|served| !self.is_adding_standby(served.application, &served.service))
     }
 
     /// True while a deployment whose manifest adds a standby waits for its services. The server must restart behind its
@@ -508,28 +444,14 @@ impl State {
             .get(&application)
             .filter(|one| one.job.is_some() && self.supports(Feature::DataJobs))
             .filter(|_| self.has_archive(application, service));
-        let mut versions = owner
-            .into_iter()
-            .flat_map(|one| one.versions.values().rev());
-        let has_key = |version: &Version| {
-            version
-                .spec
-                .services
-                .iter()
-                .any(|one| one.name == *service && one.standby)
-        };
-        versions
-            .next()
-            .is_some_and(|newest| newest.credentials.is_none() && has_key(newest))
-            && !versions
-                .find(|one| one.credentials.is_some())
-                .is_some_and(has_key)
+        let mut versions = owner.into_iter().flat_map(|one| one.versions.values().rev());
+        let has_key = |version: &Version| version.spec.services.iter().any(|one| one.name == *service && one.standby);
+        versions.next().is_some_and(|newest| newest.credentials.is_none() && has_key(newest))
+            && !versions.find(|one| one.credentials.is_some()).is_some_and(has_key)
     }
 
     /// True for a service whose managed server should have a standby.
     pub(crate) fn wants_standby(&self, application: ApplicationId, service: &ServiceName) -> bool {
-        self.server_of(application, service)
-            .and_then(Application::wanted_standby)
-            .is_some()
+        self.server_of(application, service).and_then(Application::wanted_standby).is_some()
     }
 }

@@ -24,42 +24,26 @@ impl State {
         major: Option<u32>,
     ) -> Result<(&Application, VersionSpec), Rejection> {
         let owner = self.find_application(serves.application)?;
-        let server = self
-            .server_of(owner.id, &serves.service)
-            .ok_or_else(|| stale("the service is gone"))?;
+        let server = self.server_of(owner.id, &serves.service).ok_or_else(|| stale("the service is gone"))?;
         let Some(major) = major else {
-            let current = server
-                .current_version()
-                .ok_or_else(|| stale("the server has never run"))?;
+            let current = server.current_version().ok_or_else(|| stale("the server has never run"))?;
             return Ok((server, (*current.spec).clone()));
         };
         // A database keeps the extensions of earlier releases, and the newest may name one that the server still lacks.
-        let releases = owner
-            .versions
-            .values()
-            .flat_map(|version| &version.spec.services);
-        let named = releases
-            .chain(&owner.services)
-            .filter(|service| service.name == serves.service);
-        let extensions: Vec<String> = named
-            .flat_map(|service| service.extensions.clone())
-            .collect();
+        let releases = owner.versions.values().flat_map(|version| &version.spec.services);
+        let named = releases.chain(&owner.services).filter(|service| service.name == serves.service);
+        let extensions: Vec<String> = named.flat_map(|service| service.extensions.clone()).collect();
         let oldest = match (server.live_toolchain(), server.server_major) {
             (Some(_), Some(present)) => present,
             _ => FIRST_COMPLETE_VERSION,
         };
         if major < oldest {
-            let reason = format!(
-                "`{}` can only get PostgreSQL {oldest} or later",
-                serves.service
-            );
+            let reason = format!("`{}` can only get PostgreSQL {oldest} or later", serves.service);
             return Err(RejectionCode::Invalid.with(reason));
         }
         if !self.has_toolchains() {
-            let reason = format!(
-                "no node can fetch PostgreSQL {major}: a node needs {}",
-                Capability::Toolchains.needs()
-            );
+            let reason =
+                format!("no node can fetch PostgreSQL {major}: a node needs {}", Capability::Toolchains.needs());
             return Err(RejectionCode::NotOffered.with(reason));
         }
         let spec = server.spec_with(&extensions, major)?;
@@ -90,32 +74,22 @@ impl Transition<'_> {
         upgrade: &mut Upgrade,
     ) -> Result<(), Rejection> {
         let (server, _) = self.state.upgraded_spec(serves, Some(major))?;
-        let has_failure = |version| {
-            self.state
-                .instances_of(version)
-                .any(|instance| instance.seen.failure.is_some())
-        };
+        let has_failure = |version| self.state.instances_of(version).any(|instance| instance.seen.failure.is_some());
         let cannot_start = server.versions.values().any(has_failure);
         match self.state.server_state(serves.application, &serves.service) {
-            ServerState::Waiting(_) | ServerState::Failed(_) if cannot_start => {
-                self.fetch(serves, upgrade)
-            }
+            ServerState::Waiting(_) | ServerState::Failed(_) if cannot_start => self.fetch(serves, upgrade),
             ServerState::Waiting(reason) | ServerState::Failed(reason) => {
                 Err(RejectionCode::Busy.with(format!("could not make a backup first: {reason}")))
             }
-            ServerState::Running { .. } | ServerState::Absent => self
-                .back_up_first(serves, upgrade)
-                .map_err(|reason| RejectionCode::Busy.with(reason)),
+            ServerState::Running { .. } | ServerState::Absent => {
+                self.back_up_first(serves, upgrade).map_err(|reason| RejectionCode::Busy.with(reason))
+            }
         }
     }
 
     /// Deploys the release with the toolchain. A server without a standby starts again, and uses the toolchain if the
     /// major version is that of its data.
-    pub(crate) fn fetch(
-        &mut self,
-        serves: &ServiceReference,
-        upgrade: &mut Upgrade,
-    ) -> Result<(), Rejection> {
+    pub(crate) fn fetch(&mut self, serves: &ServiceReference, upgrade: &mut Upgrade) -> Result<(), Rejection> {
         let (server, spec) = self.state.upgraded_spec(serves, upgrade.fetches)?;
         self.deploy_server(server.clone(), spec)?;
         upgrade.step = UpgradeStep::Fetch;
@@ -123,18 +97,10 @@ impl Transition<'_> {
     }
 
     /// Records the major version of the live data, and returns the next step.
-    pub(super) fn after_check(
-        &mut self,
-        server: ApplicationId,
-        versions: MajorVersions,
-    ) -> UpgradeStep {
+    pub(super) fn after_check(&mut self, server: ApplicationId, versions: MajorVersions) -> UpgradeStep {
         if let Some(server) = self.application(server) {
             server.server_major = Some(versions.from);
         }
-        if versions.from == versions.to {
-            UpgradeStep::Start
-        } else {
-            UpgradeStep::Switch
-        }
+        if versions.from == versions.to { UpgradeStep::Start } else { UpgradeStep::Switch }
     }
 }

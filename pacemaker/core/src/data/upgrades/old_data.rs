@@ -43,9 +43,7 @@ impl LogCommand for DeleteOldData {
     }
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
-        let server = change
-            .state
-            .upgradable(self.application, &self.service, None)?;
+        let server = change.state.upgradable(self.application, &self.service, None)?;
         if server.last_upgrade().is_none() {
             let reason = format!("`{}` has no data from before an upgrade", self.service);
             return Err(RejectionCode::Invalid.with(reason));
@@ -88,16 +86,12 @@ impl State {
     /// Old data that must be deleted, as the commands that record this. It stays while an upgrade or a move may use it.
     pub fn expired_old_data(&self, now: Timestamp) -> Vec<RecordOldDataDeleted> {
         let servers = self.applications.values();
-        let idle = servers.filter(|server| {
-            server.upgrade.is_none() && !server.is_held && server.outgoing_move().is_none()
-        });
+        let idle =
+            servers.filter(|server| server.upgrade.is_none() && !server.is_held && server.outgoing_move().is_none());
         let expired = idle.flat_map(|server| {
             let all = server.old_data.iter();
             let expired = all.filter(|old| old.kept.is_none_or(|kept| kept.expires <= now));
-            expired.map(|old| RecordOldDataDeleted {
-                server: server.id,
-                number: old.number,
-            })
+            expired.map(|old| RecordOldDataDeleted { server: server.id, number: old.number })
         });
         expired.collect()
     }

@@ -21,9 +21,7 @@ use crate::transition::Transition;
 impl Application {
     /// True during all steps of a minor update with a standby.
     pub(crate) fn is_rolling(&self) -> bool {
-        self.upgrade
-            .as_ref()
-            .is_some_and(|upgrade| upgrade.is_rolling)
+        self.upgrade.as_ref().is_some_and(|upgrade| upgrade.is_rolling)
     }
 
     /// The release that the servers are changing to.
@@ -35,19 +33,12 @@ impl Application {
     }
 
     pub(super) fn step_after_fetch(&self) -> UpgradeStep {
-        if self.is_rolling() {
-            UpgradeStep::Roll(VersionNumber(self.last_version))
-        } else {
-            UpgradeStep::Check
-        }
+        if self.is_rolling() { UpgradeStep::Roll(VersionNumber(self.last_version)) } else { UpgradeStep::Check }
     }
 
     /// Refuses an update while a standby could not take over.
     pub(super) fn check_ready_to_roll(&self) -> Result<(), Rejection> {
-        if self
-            .wanted_standby()
-            .is_none_or(|record| record.successor().is_some() && record.destination.is_none())
-        {
+        if self.wanted_standby().is_none_or(|record| record.successor().is_some() && record.destination.is_none()) {
             return Ok(());
         }
         let reason = "its standby is not in sync, or a move is in progress: try again when `pm service show` says that it is in sync";
@@ -65,8 +56,7 @@ impl State {
     /// The instance of a managed server on a node, if it has the release of the update in progress.
     pub(crate) fn updated_server(&self, server: &Application, node: NodeId) -> Option<&Instance> {
         let (release, origins) = (server.rolls_to()?, &server.current_version()?.adopted);
-        self.server_on(server, node)
-            .filter(|instance| origins.get(&instance.id) == Some(&release))
+        self.server_on(server, node).filter(|instance| origins.get(&instance.id) == Some(&release))
     }
 
     /// The node of a managed server's standby.
@@ -79,26 +69,14 @@ impl Transition<'_> {
     /// Replaces the instance of a standby, and keeps its data. The new instance runs `release`, or else the current
     /// release, and starts when the old instance has stopped.
     pub(crate) fn restart_standby(&mut self, id: ApplicationId, release: Option<VersionNumber>) {
-        let standby = self
-            .state
-            .applications
-            .get(&id)
-            .zip(self.state.standby_node(id));
-        let Some(old) = standby
-            .and_then(|(server, node)| self.state.server_on(server, node))
-            .cloned()
-        else {
+        let standby = self.state.applications.get(&id).zip(self.state.standby_node(id));
+        let Some(old) = standby.and_then(|(server, node)| self.state.server_on(server, node)).cloned() else {
             return;
         };
         self.expose(old.id, Exposure::Out);
         self.set_goal(old.id, InstanceGoal::Registered, false);
         let target = VersionTarget::new(id, old.version);
-        let new = self.add_instance(
-            target,
-            &old.instance_type,
-            old.node,
-            InstanceGoal::Registered,
-        );
+        let new = self.add_instance(target, &old.instance_type, old.node, InstanceGoal::Registered);
         if let Some((version, release)) = self.version(id, old.version).zip(release) {
             version.adopted.insert(new, release);
         }

@@ -57,9 +57,7 @@ impl Candidates {
         let mut suitable = SuitableNodes::default();
         for (id, candidate) in &self.nodes {
             let node = state.nodes.get(id);
-            if candidate.takes_instances
-                && node.is_some_and(|node| suits(&node.node.description, spec))
-            {
+            if candidate.takes_instances && node.is_some_and(|node| suits(&node.node.description, spec)) {
                 suitable.set(*id, candidate.zone, candidate.node_load());
             }
         }
@@ -67,11 +65,7 @@ impl Candidates {
     }
 
     /// Keeps the best node of each zone in order. A choice changes only those of its own zone.
-    fn choose_among(
-        &mut self,
-        suitable: &mut SuitableNodes,
-        placement: &PlacementRequest<'_>,
-    ) -> Vec<NodeId> {
+    fn choose_among(&mut self, suitable: &mut SuitableNodes, placement: &PlacementRequest<'_>) -> Vec<NodeId> {
         let mut counts = Counts::default();
         for node in &placement.occupied {
             if let Some(candidate) = self.nodes.get(node) {
@@ -82,15 +76,7 @@ impl Candidates {
         let zones: Vec<Zone> = suitable.zones.keys().copied().collect();
         let mut best: BTreeSet<(Score, Zone)> = BTreeSet::new();
         for zone in zones {
-            let found = suitable.best(
-                &self.nodes,
-                zone,
-                Distribution {
-                    counts: &counts,
-                    fewest: 0,
-                },
-                placement,
-            );
+            let found = suitable.best(&self.nodes, zone, Distribution { counts: &counts, fewest: 0 }, placement);
             best.extend(found.map(|found| (counts.score(found, zone, is_by_zone), zone)));
         }
         let mut chosen = Vec::with_capacity(placement.count);
@@ -110,15 +96,7 @@ impl Candidates {
                 // Planned instances are counted again once the plan has been applied.
                 candidate.changed = Generation(0);
             }
-            let found = suitable.best(
-                &self.nodes,
-                zone,
-                Distribution {
-                    counts: &counts,
-                    fewest,
-                },
-                placement,
-            );
+            let found = suitable.best(&self.nodes, zone, Distribution { counts: &counts, fewest }, placement);
             best.extend(found.map(|found| (counts.score(found, zone, is_by_zone), zone)));
         }
         chosen
@@ -153,9 +131,7 @@ impl SuitableNodes {
                     break;
                 }
                 let has_memory = |bytes| found.has_memory(bytes);
-                if placement.failing.contains(node)
-                    || !placement.package_bytes.is_none_or(has_memory)
-                {
+                if placement.failing.contains(node) || !placement.package_bytes.is_none_or(has_memory) {
                     continue;
                 }
                 let candidate = (counts.count_on(*node), load, *node);
@@ -192,20 +168,9 @@ impl Counts {
         self.nodes.get(&node).copied().unwrap_or_default()
     }
 
-    fn score(
-        &self,
-        (on_node, load, node): (usize, NodeLoad, NodeId),
-        zone: Zone,
-        is_by_zone: bool,
-    ) -> Score {
+    fn score(&self, (on_node, load, node): (usize, NodeLoad, NodeId), zone: Zone, is_by_zone: bool) -> Score {
         let in_zone = self.zones.get(&zone).copied().unwrap_or_default();
-        Score {
-            in_zone_first: if is_by_zone { in_zone } else { 0 },
-            on_node,
-            in_zone,
-            load,
-            node,
-        }
+        Score { in_zone_first: if is_by_zone { in_zone } else { 0 }, on_node, in_zone, load, node }
     }
 }
 

@@ -44,17 +44,12 @@ impl State {
                 let name = self.describe_type(group);
                 let is_primary = group.application.data_node == Some(node);
                 if is_primary && record.successor().is_none() {
-                    loss.stops.push(format!(
-                        "{name} would stop, because its standby is not in sync."
-                    ));
+                    loss.stops.push(format!("{name} would stop, because its standby is not in sync."));
                 } else if !has_leader {
-                    loss.stops.push(format!(
-                        "{name} would stop, because no leader could confirm its primary."
-                    ));
+                    loss.stops.push(format!("{name} would stop, because no leader could confirm its primary."));
                 } else {
-                    loss.suffers.push(format!(
-                        "{name} would pause for some seconds, and continue on its other server."
-                    ));
+                    loss.suffers
+                        .push(format!("{name} would pause for some seconds, and continue on its other server."));
                 }
                 continue;
             }
@@ -62,17 +57,15 @@ impl State {
             let name = self.describe_type(group);
             match (is_replaced, lost == all) {
                 (true, false) => {}
-                (true, true) => loss.suffers.push(format!(
-                    "{name} would be down until it has started on another node."
-                )),
-                (false, false) => loss.suffers.push(format!(
-                    "{name} would continue with {} of {all} instances.",
-                    all.saturating_sub(lost)
-                )),
-                (false, true) => loss.stops.push(format!(
-                    "{name} would stop, because {}.",
-                    unreplaced_reason(group, has_leader)
-                )),
+                (true, true) => {
+                    loss.suffers.push(format!("{name} would be down until it has started on another node."))
+                }
+                (false, false) => loss
+                    .suffers
+                    .push(format!("{name} would continue with {} of {all} instances.", all.saturating_sub(lost))),
+                (false, true) => {
+                    loss.stops.push(format!("{name} would stop, because {}.", unreplaced_reason(group, has_leader)))
+                }
             }
         }
         loss.only_copies = self.describe_only_copies(node);
@@ -80,10 +73,7 @@ impl State {
             let shortfall = model.memory_shortfall(*other, 0);
             if shortfall > 0 {
                 let name = self.describe_node(*other);
-                let text = format!(
-                    "The replacements on {name} would lack {} of memory.",
-                    ByteSize(shortfall)
-                );
+                let text = format!("The replacements on {name} would lack {} of memory.", ByteSize(shortfall));
                 loss.short_of_memory.push(text);
             }
         }
@@ -95,9 +85,7 @@ impl State {
         let data = self.only_copies(node).into_iter();
         let data = data.filter(|one| one.fallback.as_ref().is_none_or(DataCopy::is_stored));
         data.map(|one| {
-            let risk = self
-                .owner_of_data(&one)
-                .and_then(|owner| self.risk_of(owner, &one.service));
+            let risk = self.owner_of_data(&one).and_then(|owner| self.risk_of(owner, &one.service));
             format!(
                 "The data of {} is only on this node. {}",
                 describe_data(&one),
@@ -112,16 +100,8 @@ impl State {
     /// The name of a type for the start of a sentence. A managed server is named by the service that its users know.
     pub(in crate::instances) fn describe_type(&self, group: &TypeGroup<'_>) -> String {
         match &group.application.serves {
-            Some(served) => format!(
-                "The database `{}` of `{}`",
-                served.service,
-                self.typed(served.application)
-            ),
-            None => format!(
-                "Type `{}` of `{}`",
-                group.spec.name,
-                self.typed(group.application.id)
-            ),
+            Some(served) => format!("The database `{}` of `{}`", served.service, self.typed(served.application)),
+            None => format!("Type `{}` of `{}`", group.spec.name, self.typed(group.application.id)),
         }
     }
 }

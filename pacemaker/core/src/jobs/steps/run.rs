@@ -12,15 +12,8 @@ impl StepLogic for Run {
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let location = context
-            .record
-            .builder
-            .map(|node| context.state.describe_node(node));
+        let location = context.record.builder.map(|node| context.state.describe_node(node));
         let job = context.record.job.id;
-        Vec::from_iter(
-            location.map(|location| {
-                format!("{location} runs the command; `pm job abort {job}` ends it")
-            }),
-        )
+        Vec::from_iter(location.map(|location| format!("{location} runs the command; `pm job abort {job}` ends it")))
     }
 }

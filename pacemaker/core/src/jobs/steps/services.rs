@@ -64,16 +64,13 @@ impl StepLogic for BackUpFirst {
                 .all(|spec| is_type_settled(state, application, version, spec))
         };
         application.update.is_none_or(|update| {
-            update.stage > UpdateStage::BackingUp
-                && application.current_version().is_none_or(has_servers)
+            update.stage > UpdateStage::BackingUp && application.current_version().is_none_or(has_servers)
         })
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
         let text = match context.application.update.map(|update| update.stage) {
-            Some(UpdateStage::Preparing | UpdateStage::Waiting) => {
-                "one-off commands, crons and backups must end first"
-            }
+            Some(UpdateStage::Preparing | UpdateStage::Waiting) => "one-off commands, crons and backups must end first",
             Some(UpdateStage::Stopping) => "the application is stopping, and requests wait",
             _ => "the data is being backed up, and requests wait",
         };
@@ -96,9 +93,7 @@ impl StepLogic for Remove {
 
 /// The missing data that a user must restore first.
 fn missing_data(context: &StepContext<'_>) -> Option<String> {
-    let checked = context
-        .state
-        .check_data(context.application, context.version);
+    let checked = context.state.check_data(context.application, context.version);
     checked.err().map(|rejection| rejection.message)
 }
 
@@ -117,32 +112,25 @@ impl StepLogic for CopyData {
         // The release is current, and stays so whatever happens to the job.
         application.switch = None;
         if let Some(record) = application.job.and_then(|job| change.job(job)) {
-            (record.goal_before, record.state_before) =
-                (VersionGoal::Running, VersionState::Running);
+            (record.goal_before, record.state_before) = (VersionGoal::Running, VersionState::Running);
         }
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        !context
-            .state
-            .transfers
-            .contains_key(&context.application.id)
-            && !context.application.is_resuming
+        !context.state.transfers.contains_key(&context.application.id) && !context.application.is_resuming
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
         let transfer = context.state.transfers.get(&context.application.id);
-        vec![
-            match transfer.and_then(|transfer| Some((transfer.stage, transfer.services.last()?))) {
-                Some((TransferStage::BackingUp, service)) => {
-                    format!("`{service}` of the original is being backed up")
-                }
-                Some((TransferStage::Restoring, service)) => {
-                    format!("`{service}` is being restored")
-                }
-                Some(_) => "the original is stopping".to_owned(),
-                None => "the instances are starting, or the original's jobs, commands and crons must end first".to_owned(),
-            },
-        ]
+        vec![match transfer.and_then(|transfer| Some((transfer.stage, transfer.services.last()?))) {
+            Some((TransferStage::BackingUp, service)) => {
+                format!("`{service}` of the original is being backed up")
+            }
+            Some((TransferStage::Restoring, service)) => {
+                format!("`{service}` is being restored")
+            }
+            Some(_) => "the original is stopping".to_owned(),
+            None => "the instances are starting, or the original's jobs, commands and crons must end first".to_owned(),
+        }]
     }
 }

@@ -21,15 +21,10 @@ impl StepLogic for Prepare {
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
-        let ahead = context
-            .record
-            .builder
-            .map(|node| builds_ahead(context.state, context.record.job.id, node));
+        let ahead = context.record.builder.map(|node| builds_ahead(context.state, context.record.job.id, node));
         let ahead = ahead.unwrap_or_default();
         vec![match context.record.builder {
-            Some(node) if !ahead.is_empty() => {
-                waiting_for_builds(&context.state.describe_node(node), &ahead)
-            }
+            Some(node) if !ahead.is_empty() => waiting_for_builds(&context.state.describe_node(node), &ahead),
             Some(node) => format!(
                 "{} runs the prepare commands; follow them with `pm job follow {}`",
                 context.state.describe_node(node),
@@ -63,10 +58,7 @@ impl StepLogic for Release {
                 context.state.describe_node(node),
                 context.record.job.id
             ),
-            None if context
-                .state
-                .awaits_scrub_servers(context.application, context.version) =>
-            {
+            None if context.state.awaits_scrub_servers(context.application, context.version) => {
                 "the private images start, so that the scrubbing command can reach them".to_owned()
             }
             None => "no live node can run the release commands: start a heart".to_owned(),
@@ -79,9 +71,7 @@ pub(crate) struct PlaceInstances;
 
 impl PlaceInstances {
     fn is_missing(context: &StepContext<'_>, spec: &InstanceTypeSpec) -> bool {
-        let desired = context
-            .state
-            .desired_type(context.application, context.version, spec);
+        let desired = context.state.desired_type(context.application, context.version, spec);
         desired.missing > 0
     }
 }
@@ -108,11 +98,7 @@ impl StepLogic for PlaceInstances {
         let types = context.version.types();
         types
             .filter(|spec| Self::is_missing(context, spec))
-            .flat_map(|spec| {
-                context
-                    .state
-                    .describe_nodes(context.application, context.version, spec)
-            })
+            .flat_map(|spec| context.state.describe_nodes(context.application, context.version, spec))
             .collect()
     }
 }
@@ -155,8 +141,7 @@ pub(crate) struct Healthy;
 
 impl StepLogic for Healthy {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        context.has_reached(Level::Healthy)
-            && context.application.page_check != Some(PageCheck::BeforeSwitch)
+        context.has_reached(Level::Healthy) && context.application.page_check != Some(PageCheck::BeforeSwitch)
     }
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {

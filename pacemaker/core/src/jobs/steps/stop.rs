@@ -14,9 +14,7 @@ use crate::transition::Transition;
 
 fn sentences(context: &StepContext<'_>) -> Vec<String> {
     let instances = context.instances();
-    instances
-        .map(|instance| context.state.instance_sentence(instance))
-        .collect()
+    instances.map(|instance| context.state.instance_sentence(instance)).collect()
 }
 
 /// Withdraws a version's instances from the table, and waits for their last requests.
@@ -27,17 +25,12 @@ impl StepLogic for Withdraw {
         change.set_version_goal(target.application, target.version, VersionGoal::Registered);
         change.forget_warm(target.application, target.version);
         if let Some(application) = change.application(target.application) {
-            application
-                .rules
-                .trial
-                .take_if(|trial| trial.version == target.version);
+            application.rules.trial.take_if(|trial| trial.version == target.version);
         }
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        context
-            .instances()
-            .all(|instance| !instance.assigned || instance.goal == InstanceGoal::Registered)
+        context.instances().all(|instance| !instance.assigned || instance.goal == InstanceGoal::Registered)
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
@@ -59,9 +52,7 @@ impl StepLogic for Stop {
 
     fn end(&self, change: &mut Transition<'_>, target: VersionTarget) {
         // The release of a stopped application stays current.
-        if change
-            .application(target.application)
-            .is_some_and(|application| application.current != Some(target.version))
+        if change.application(target.application).is_some_and(|application| application.current != Some(target.version))
         {
             change.set_version_state(target.application, target.version, VersionState::Ready);
         }
@@ -82,9 +73,7 @@ impl StepLogic for Deregister {
     }
 
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        context
-            .instances()
-            .all(|instance| !instance.assigned && is_silent(context.state, instance))
+        context.instances().all(|instance| !instance.assigned && is_silent(context.state, instance))
     }
 
     fn waits(&self, context: &StepContext<'_>, _: &NodeReports) -> Vec<String> {
@@ -114,9 +103,7 @@ pub(crate) struct AwaitRemoval;
 
 impl StepLogic for AwaitRemoval {
     fn is_met(&self, context: &StepContext<'_>) -> bool {
-        context
-            .all_instances()
-            .all(|instance| is_left_behind(context.state, instance))
+        context.all_instances().all(|instance| is_left_behind(context.state, instance))
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
@@ -125,16 +112,11 @@ impl StepLogic for AwaitRemoval {
 }
 
 fn waits_for_all(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
-    context
-        .all_instances()
-        .flat_map(|instance| context.state.describe_instance(instance, reports))
-        .collect()
+    context.all_instances().flat_map(|instance| context.state.describe_instance(instance, reports)).collect()
 }
 
 /// True for what remains on a silent node. Its heart removes it when it comes back. By then, an instance with a lease
 /// has no process.
 fn is_left_behind(state: &State, instance: &Instance) -> bool {
-    !instance.assigned
-        && is_silent(state, instance)
-        && (instance.quiet || !state.is_leased(instance))
+    !instance.assigned && is_silent(state, instance) && (instance.quiet || !state.is_leased(instance))
 }

@@ -37,9 +37,7 @@ fn is_first(context: &StepContext<'_>) -> bool {
 
 fn waits_for_routers(context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {
     let switch = context.application.switch;
-    switch
-        .map(|switch| context.state.waits_for_routers(switch.generation, reports))
-        .unwrap_or_default()
+    switch.map(|switch| context.state.waits_for_routers(switch.generation, reports)).unwrap_or_default()
 }
 
 /// Waits until every live router sends requests to both versions.
@@ -92,22 +90,16 @@ impl StepLogic for Promote {
         }
         let before = context.application.switch.and_then(|switch| switch.from);
         let before = before.and_then(|number| context.application.versions.get(&number));
-        let changing = before
-            .into_iter()
-            .chain([context.version])
-            .flat_map(|version| {
-                context
-                    .state
-                    .instances_of(version)
-                    .filter(|instance| context.state.is_exclusive(instance))
-                    .map(|instance| context.state.instance_sentence(instance))
-            });
-        std::iter::once(
-            "the new release is taking over the exclusive types, and requests to them wait"
-                .to_owned(),
-        )
-        .chain(changing)
-        .collect()
+        let changing = before.into_iter().chain([context.version]).flat_map(|version| {
+            context
+                .state
+                .instances_of(version)
+                .filter(|instance| context.state.is_exclusive(instance))
+                .map(|instance| context.state.instance_sentence(instance))
+        });
+        std::iter::once("the new release is taking over the exclusive types, and requests to them wait".to_owned())
+            .chain(changing)
+            .collect()
     }
 }
 
@@ -139,9 +131,7 @@ impl StepLogic for Drain {
     fn is_confirmed(&self, context: &StepContext<'_>, new_plan: &PlanBuilder<'_>) -> bool {
         let until = switch_deadline(context.state, context.application);
         until.is_some_and(|until| new_plan.now >= until)
-            || Self::old(context)
-                .into_iter()
-                .all(|instance| new_plan.is_drained(instance))
+            || Self::old(context).into_iter().all(|instance| new_plan.is_drained(instance))
     }
 
     fn waits(&self, context: &StepContext<'_>, reports: &NodeReports) -> Vec<String> {

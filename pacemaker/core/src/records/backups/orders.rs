@@ -70,29 +70,17 @@ pub enum OrderStage {
 impl BackupOrder {
     /// An order that has no number yet.
     pub const fn new(kind: OrderKind) -> Self {
-        Self {
-            order: 0,
-            kind,
-            by: None,
-            set: None,
-            stage: None,
-        }
+        Self { order: 0, kind, by: None, set: None, stage: None }
     }
 
     /// An order for an ordinary backup, with this number.
     pub fn backup(order: u64) -> Self {
-        Self {
-            order,
-            ..Self::new(OrderKind::BackUp(None))
-        }
+        Self { order, ..Self::new(OrderKind::BackUp(None)) }
     }
 
     /// An order that replaces the live data.
     pub const fn restore(source: Backup) -> Self {
-        Self::new(OrderKind::Restore {
-            source,
-            server_order: None,
-        })
+        Self::new(OrderKind::Restore { source, server_order: None })
     }
 
     /// The stored data that it reads.
@@ -130,10 +118,7 @@ impl BackupOrder {
 
     /// True if it loads a backup, for the live data or for a copy.
     pub const fn loads_backup(&self) -> bool {
-        matches!(
-            self.kind,
-            OrderKind::Restore { .. } | OrderKind::Copy { .. }
-        )
+        matches!(self.kind, OrderKind::Restore { .. } | OrderKind::Copy { .. })
     }
 
     /// True if it replaces live data.
@@ -165,9 +150,7 @@ impl BackupOrder {
     pub(crate) const fn task(&self) -> OrderView {
         match self.kind {
             OrderKind::BackUp(_) | OrderKind::Adopt(_) => OrderView::BackUp,
-            OrderKind::Restore { .. } | OrderKind::Copy { .. } | OrderKind::Import(_) => {
-                OrderView::Restore
-            }
+            OrderKind::Restore { .. } | OrderKind::Copy { .. } | OrderKind::Import(_) => OrderView::Restore,
             OrderKind::Move { .. } => OrderView::Move,
         }
     }
@@ -195,42 +178,27 @@ impl From<StoredOrder> for BackupOrder {
         let kind = match (stored.moves, stored.restore, stored.copy) {
             (Some(moves), packed, _) => OrderKind::Move { moves, packed },
             (None, Some(source), Some(name)) => OrderKind::Copy { source, name },
-            (None, Some(source), None) => OrderKind::Restore {
-                source,
-                server_order: stored.server_order,
-            },
+            (None, Some(source), None) => OrderKind::Restore { source, server_order: stored.server_order },
             (None, None, _) => match (stored.import, stored.adopts) {
                 (Some(number), _) => OrderKind::Import(number),
                 (None, Some(object)) => OrderKind::Adopt(object),
                 (None, None) => OrderKind::BackUp(stored.occasion),
             },
         };
-        Self {
-            order: stored.order,
-            kind,
-            by: stored.by,
-            set: stored.set,
-            stage: stored.stage,
-        }
+        Self { order: stored.order, kind, by: stored.by, set: stored.set, stage: stored.stage }
     }
 }
 
 impl From<BackupOrder> for StoredOrder {
     fn from(order: BackupOrder) -> Self {
-        let mut stored = Self {
-            order: order.order,
-            by: order.by,
-            set: order.set,
-            stage: order.stage,
-            ..Self::default()
-        };
+        let mut stored =
+            Self { order: order.order, by: order.by, set: order.set, stage: order.stage, ..Self::default() };
         match order.kind {
             OrderKind::BackUp(occasion) => stored.occasion = occasion,
             OrderKind::Adopt(object) => stored.adopts = Some(object),
-            OrderKind::Restore {
-                source,
-                server_order,
-            } => (stored.restore, stored.server_order) = (Some(source), server_order),
+            OrderKind::Restore { source, server_order } => {
+                (stored.restore, stored.server_order) = (Some(source), server_order)
+            }
             OrderKind::Copy { source, name } => {
                 (stored.restore, stored.copy) = (Some(source), Some(name));
             }
@@ -254,11 +222,7 @@ mod tests {
 
     #[test]
     fn every_kind_keeps_its_released_form() {
-        let backup = Backup::new(
-            Timestamp(1),
-            PackageReference::empty(),
-            BackupLocation::Pacemakers,
-        );
+        let backup = Backup::new(Timestamp(1), PackageReference::empty(), BackupLocation::Pacemakers);
         let stored: [Value; 7] = [
             json!({"order": 1}),
             json!({"order": 1, "occasion": BackupReason::Deletion, "by": "laura"}),

@@ -14,19 +14,15 @@ fn signed(milliseconds: u64) -> i64 {
 /// Per-minute, hourly and daily, of both policies.
 fn world() -> CronWorld {
     let mut world = CronWorld::new(1);
-    let crons = [
-        ("minute", "* * * * *"),
-        ("hour", "0 * * * *"),
-        ("day", "0 12 * * *"),
-    ]
-    .into_iter()
-    .flat_map(|(name, runspec)| {
-        let skip = cron(&format!("{name}-skip"), runspec);
-        let mut once = cron(&format!("{name}-once"), runspec);
-        once.missed = MissedPolicy::Once;
-        [skip, once]
-    })
-    .collect();
+    let crons = [("minute", "* * * * *"), ("hour", "0 * * * *"), ("day", "0 12 * * *")]
+        .into_iter()
+        .flat_map(|(name, runspec)| {
+            let skip = cron(&format!("{name}-skip"), runspec);
+            let mut once = cron(&format!("{name}-once"), runspec);
+            once.missed = MissedPolicy::Once;
+            [skip, once]
+        })
+        .collect();
     world.deploy(&with_crons("hello", crons));
     world.run_for(2 * MINUTE);
     world
@@ -44,11 +40,7 @@ fn immediate_calls(world: &mut CronWorld) -> BTreeMap<String, usize> {
 }
 
 fn each_slot_is_fired_at_most_once(world: &CronWorld) {
-    let duplicates: Vec<_> = world
-        .first_attempts()
-        .into_iter()
-        .filter(|(_, count)| *count > 1)
-        .collect();
+    let duplicates: Vec<_> = world.first_attempts().into_iter().filter(|(_, count)| *count > 1).collect();
     assert_eq!(duplicates, []);
 }
 
@@ -155,9 +147,7 @@ fn small_clock_corrections_have_no_effect() {
 
     let called = world.called_slots("minute-skip");
 
-    let expected: Vec<u64> = (0..called.len() as u64)
-        .map(|slot| first + slot * MINUTE)
-        .collect();
+    let expected: Vec<u64> = (0..called.len() as u64).map(|slot| first + slot * MINUTE).collect();
     assert_eq!(called, expected);
     assert!((59..=61).contains(&called.len()));
 }
@@ -177,16 +167,9 @@ fn clock_jump_does_not_duplicate_an_in_flight_request() {
             world.step_clock(sign * signed(step));
             world.run_for(20 * MINUTE);
 
-            let calls: Vec<(Timestamp, Timestamp)> = world
-                .calls
-                .iter()
-                .map(|call| (call.sent, call.ends))
-                .collect();
+            let calls: Vec<(Timestamp, Timestamp)> = world.calls.iter().map(|call| (call.sent, call.ends)).collect();
             assert!(calls.len() >= 4, "the schedule goes on: {calls:?}");
-            assert!(
-                calls.windows(2).all(|pair| pair[0].1 <= pair[1].0),
-                "{calls:?}"
-            );
+            assert!(calls.windows(2).all(|pair| pair[0].1 <= pair[1].0), "{calls:?}");
         }
     }
 }
@@ -198,15 +181,8 @@ fn three_hour_pause_does_not_cause_a_burst_of_runs() {
 
     let burst = immediate_calls(&mut world);
 
-    let expected: Vec<(&str, usize)> = vec![
-        ("web/hour-once", 1),
-        ("web/minute-once", 1),
-        ("web/minute-skip", 1),
-    ];
-    let burst: Vec<(&str, usize)> = burst
-        .iter()
-        .map(|(name, count)| (name.as_str(), *count))
-        .collect();
+    let expected: Vec<(&str, usize)> = vec![("web/hour-once", 1), ("web/minute-once", 1), ("web/minute-skip", 1)];
+    let burst: Vec<(&str, usize)> = burst.iter().map(|(name, count)| (name.as_str(), *count)).collect();
     assert_eq!(burst, expected);
     each_slot_is_fired_at_most_once(&world);
 }

@@ -6,9 +6,7 @@ use common::application::{CronSpec, MissedPolicy, Overlap};
 use common::cron::Zone;
 use common::id::{ApplicationId, NodeId, RunId, VersionNumber};
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{
-    Command, DecideCrons, PromoteVersion, ResumeCron, Rollback, StartCronRun, SuspendCron,
-};
+use pacemaker_core::command::{Command, DecideCrons, PromoteVersion, ResumeCron, Rollback, StartCronRun, SuspendCron};
 use pacemaker_core::records::applications::VersionTarget;
 use pacemaker_core::records::crons::CronDecision;
 use proptest::prelude::*;
@@ -17,20 +15,8 @@ use testing::rounds;
 use super::world::{CronWorld, DAY, HOUR, MINUTE, SECOND, cron, key, with_crons};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-const RUNSPECS: [&str; 6] = [
-    "* * * * *",
-    "*/7 * * * *",
-    "0,30 * * * *",
-    "30 2 * * *",
-    "%13 * * * *",
-    "@monthly",
-];
-const ZONES: [&str; 4] = [
-    "UTC",
-    "Europe/Paris",
-    "America/New_York",
-    "Australia/Lord_Howe",
-];
+const RUNSPECS: [&str; 6] = ["* * * * *", "*/7 * * * *", "0,30 * * * *", "30 2 * * *", "%13 * * * *", "@monthly"];
+const ZONES: [&str; 4] = ["UTC", "Europe/Paris", "America/New_York", "Australia/Lord_Howe"];
 const RETRIES_MAX: u32 = 3;
 
 #[derive(Clone, Debug)]
@@ -101,11 +87,7 @@ fn crons() -> impl Strategy<Value = Vec<CronSpec>> {
     let one = (
         0..RUNSPECS.len(),
         0..ZONES.len(),
-        prop_oneof![
-            Just(Overlap::Allow),
-            Just(Overlap::Forbid),
-            Just(Overlap::Replace)
-        ],
+        prop_oneof![Just(Overlap::Allow), Just(Overlap::Forbid), Just(Overlap::Replace)],
         any::<bool>(),
         0..=RETRIES_MAX,
         prop_oneof![Just(Span::seconds(5)), Just(Span::seconds(600))],
@@ -114,20 +96,14 @@ fn crons() -> impl Strategy<Value = Vec<CronSpec>> {
         crons
             .into_iter()
             .zip(NAMES)
-            .map(
-                |((runspec, zone, overlap, is_once, retries, timeout), name)| CronSpec {
-                    timezone: Zone::parse(ZONES[zone]).unwrap(),
-                    overlap,
-                    missed: if is_once {
-                        MissedPolicy::Once
-                    } else {
-                        MissedPolicy::Skip
-                    },
-                    retries,
-                    timeout,
-                    ..cron(name, RUNSPECS[runspec])
-                },
-            )
+            .map(|((runspec, zone, overlap, is_once, retries, timeout), name)| CronSpec {
+                timezone: Zone::parse(ZONES[zone]).unwrap(),
+                overlap,
+                missed: if is_once { MissedPolicy::Once } else { MissedPolicy::Skip },
+                retries,
+                timeout,
+                ..cron(name, RUNSPECS[runspec])
+            })
             .collect()
     })
 }
@@ -148,9 +124,7 @@ fn request(world: &CronWorld, op: &Op) -> Option<Command> {
             application: application(world, *number)?,
             version: VersionNumber(u64::from(*version)),
         })),
-        Op::Rollback(number) => Command::Rollback(Rollback {
-            application: application(world, *number)?,
-        }),
+        Op::Rollback(number) => Command::Rollback(Rollback { application: application(world, *number)? }),
         Op::Suspend(number, name) => Command::SuspendCron(SuspendCron {
             application: application(world, *number)?,
             cron: key(NAMES[usize::from(*name)]),
@@ -192,11 +166,7 @@ fn perform(world: &mut CronWorld, op: &Op) {
     match op {
         Op::Wait(milliseconds) => world.run_for(*milliseconds),
         Op::Sleep(milliseconds) => world.sleep_for(*milliseconds),
-        Op::Deploy {
-            application,
-            crons,
-            promote,
-        } => {
+        Op::Deploy { application, crons, promote } => {
             let spec = with_crons(&format!("app{application}"), crons.clone());
             world.deploy_as(&spec, *promote);
         }
@@ -214,12 +184,7 @@ fn perform(world: &mut CronWorld, op: &Op) {
         }
         Op::Hear => world.deliver_grants(),
         Op::StartAgain(node) => world.restart(NodeId(u64::from(*node))),
-        Op::Promote(..)
-        | Op::Rollback(_)
-        | Op::Suspend(..)
-        | Op::Resume(..)
-        | Op::Run(..)
-        | Op::Repeat(_) => {}
+        Op::Promote(..) | Op::Rollback(_) | Op::Suspend(..) | Op::Resume(..) | Op::Run(..) | Op::Repeat(_) => {}
     }
 }
 
@@ -241,16 +206,11 @@ fn slots_fire_once_with_bounded_retries(world: &CronWorld) {
         attempts.push((call.attempt, call.retries));
     }
     for (run, attempts) in attempts {
-        assert!(
-            attempts.is_sorted_by(|one, next| one.0 < next.0),
-            "{run}: {attempts:?}"
-        );
+        assert!(attempts.is_sorted_by(|one, next| one.0 < next.0), "{run}: {attempts:?}");
         // Neither the version that began it nor the one that is called allows more.
         let (_, first) = attempts[0];
         assert!(
-            attempts
-                .iter()
-                .all(|(attempt, tick_calls)| *attempt <= 1 + first.min(*tick_calls)),
+            attempts.iter().all(|(attempt, tick_calls)| *attempt <= 1 + first.min(*tick_calls)),
             "{run}: {attempts:?}"
         );
     }
@@ -263,12 +223,7 @@ fn without_losses(command: Option<Command>) -> Vec<String> {
     };
     let mut words: Vec<String> = decisions
         .iter()
-        .filter(|decision| {
-            !matches!(
-                decision,
-                CronDecision::Lose { .. } | CronDecision::Wait { .. }
-            )
-        })
+        .filter(|decision| !matches!(decision, CronDecision::Lose { .. } | CronDecision::Wait { .. }))
         .map(|decision| format!("{decision:?}"))
         .collect();
     words.sort();

@@ -12,30 +12,18 @@ fn unparsable_cron_is_kept_but_never_due() {
     let mut far = cron("far", "* * * * *");
     far.timezone = Zone::from("Mars/Olympus".to_owned());
     let mut world = CronWorld::new(1);
-    let application = world.deploy(&with_crons(
-        "hello",
-        vec![unreadable, far, cron("tick", "@hourly")],
-    ));
+    let application = world.deploy(&with_crons("hello", vec![unreadable, far, cron("tick", "@hourly")]));
 
     world.run_for(2 * HOUR);
 
     assert!(world.calls.len() >= 2, "{:?}", world.calls);
     assert_eq!(world.called_slots("tick").len(), world.calls.len());
-    let reason = world
-        .state
-        .explain_application(application, &NodeReports::default())
-        .unwrap();
+    let reason = world.state.explain_application(application, &NodeReports::default()).unwrap();
     for words in [
         "cron `web/strange` is never due: the cluster does not support its expression `0 0 * * * 2030`",
         "cron `web/far` is never due: the cluster does not support its time zone `Mars/Olympus`",
     ] {
-        assert!(
-            reason.lines.iter().any(|line| line.starts_with(words)),
-            "{reason:?}"
-        );
+        assert!(reason.lines.iter().any(|line| line.starts_with(words)), "{reason:?}");
     }
-    assert!(
-        !reason.lines.iter().any(|line| line.contains("tick")),
-        "{reason:?}"
-    );
+    assert!(!reason.lines.iter().any(|line| line.contains("tick")), "{reason:?}");
 }

@@ -12,9 +12,8 @@ use common::node::Role;
 use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
-    AbandonCronRuns, Act, ApplyContext, Command, CommitPackage, DecideCrons, Deploy,
-    InitializeCluster, Outcome, RegisterNode, Rejection, ReportCronRuns, ResumeCron, StartCronRun,
-    SuspendCron,
+    AbandonCronRuns, Act, ApplyContext, Command, CommitPackage, DecideCrons, Deploy, InitializeCluster, Outcome,
+    RegisterNode, Rejection, ReportCronRuns, ResumeCron, StartCronRun, SuspendCron,
 };
 use pacemaker_core::crons::CronPlanner;
 use pacemaker_core::node_reports::NodeReports;
@@ -153,12 +152,8 @@ impl CronWorld {
                 join_tokens: Vec::new(),
                 founder: None,
             }),
-            Command::RegisterNode(RegisterNode {
-                description: node(1, &[Role::Heart]),
-            }),
-            Command::CommitPackage(CommitPackage {
-                package: package("source"),
-            }),
+            Command::RegisterNode(RegisterNode { description: node(1, &[Role::Heart]) }),
+            Command::CommitPackage(CommitPackage { package: package("source") }),
         ];
         for command in setup {
             world.apply(&command).unwrap();
@@ -174,10 +169,7 @@ impl CronWorld {
     pub(crate) fn apply(&mut self, command: &Command) -> Result<Outcome, Rejection> {
         self.index += 1;
         self.log_time = self.log_time.max(self.wall());
-        let ctx = ApplyContext {
-            now: self.log_time,
-            index: Generation(self.index),
-        };
+        let ctx = ApplyContext { now: self.log_time, index: Generation(self.index) };
         let outcome = self.state.apply(command, &ctx);
         if self.index.is_multiple_of(self.check_every) {
             let violations = self.state.invariants();
@@ -216,20 +208,13 @@ impl CronWorld {
     /// The planner of instances has its way; there are none, so nothing is waited for.
     pub(crate) fn settle(&mut self) {
         for _ in 0..100 {
-            let reports = NodeReports {
-                elected: self.log_time,
-                ..NodeReports::default()
-            };
+            let reports = NodeReports { elected: self.log_time, ..NodeReports::default() };
             let actions = plan(&self.state, &reports, self.log_time);
             if actions.is_empty() {
                 return;
             }
             let computed_at = self.state.applied();
-            self.apply(&Command::Act(Act {
-                computed_at,
-                actions,
-            }))
-            .unwrap();
+            self.apply(&Command::Act(Act { computed_at, actions })).unwrap();
         }
         panic!("the plan does not come to rest");
     }
@@ -237,14 +222,8 @@ impl CronWorld {
     /// What the leader would decide now.
     pub(crate) fn decisions(&mut self) -> Option<Command> {
         let at = self.wall();
-        let decisions = self
-            .planner
-            .plan(&self.state, at, self.leader, &self.dead_nodes);
-        (!decisions.is_empty()).then_some(Command::DecideCrons(DecideCrons {
-            runner: self.leader,
-            at,
-            decisions,
-        }))
+        let decisions = self.planner.plan(&self.state, at, self.leader, &self.dead_nodes);
+        (!decisions.is_empty()).then_some(Command::DecideCrons(DecideCrons { runner: self.leader, at, decisions }))
     }
 
     /// Commits decisions; what is granted is sent by whoever still lives to do it.
@@ -262,11 +241,7 @@ impl CronWorld {
     pub(crate) fn run_leader(&mut self) {
         for _ in 0..100_000 {
             let Some(command) = self.decisions() else {
-                if self
-                    .planner
-                    .next_deadline()
-                    .is_none_or(|at| at > self.wall())
-                {
+                if self.planner.next_deadline().is_none_or(|at| at > self.wall()) {
                     return;
                 }
                 continue;
@@ -283,8 +258,7 @@ impl CronWorld {
         let runner = self.leader;
         assert!(self.state.cron_call(grant, runner).is_some(), "{grant:?}");
         let run = self.state.cron_run(grant.run).unwrap();
-        let takes = self.random.between(self.duration.0, self.duration.1) / self.granularity
-            * self.granularity;
+        let takes = self.random.between(self.duration.0, self.duration.1) / self.granularity * self.granularity;
         let fails = self.failures > 0 && self.random.one_in(self.failures);
         let duration = Span(takes).min(run.timeout);
         let result = if takes > run.timeout.0 {
@@ -308,14 +282,7 @@ impl CronWorld {
             ends,
         });
         self.in_flight.insert((ends, run.id, run.attempts));
-        self.details.insert(
-            (run.id, run.attempts),
-            InFlight {
-                runner,
-                result,
-                duration,
-            },
-        );
+        self.details.insert((run.id, run.attempts), InFlight { runner, result, duration });
     }
 
     fn spec_of(&self, run: &CronRun) -> &CronSpec {
@@ -324,9 +291,7 @@ impl CronWorld {
         let instance_type = version.instance_type(&run.cron.instance_type).unwrap();
         let mut crons = instance_type.crons.iter();
         let added = application.added_crons.get(&run.cron);
-        added
-            .or_else(|| crons.find(|spec| spec.name == run.cron.name))
-            .unwrap()
+        added.or_else(|| crons.find(|spec| spec.name == run.cron.name)).unwrap()
     }
 
     /// The leader commits what it decided and is cut off before it hears of it.
@@ -336,8 +301,7 @@ impl CronWorld {
         };
         let grants = self.commit(&command);
         let leader = self.leader;
-        self.undelivered
-            .extend(grants.into_iter().map(|grant| (leader, grant)));
+        self.undelivered.extend(grants.into_iter().map(|grant| (leader, grant)));
     }
 
     /// Those who were cut off hear of their grants: too late to send. What is still theirs, they say.
@@ -358,8 +322,7 @@ impl CronWorld {
                 words: "not sent".to_owned(),
             };
             let reports = vec![report];
-            self.apply(&Command::ReportCronRuns(ReportCronRuns { runner, reports }))
-                .unwrap();
+            self.apply(&Command::ReportCronRuns(ReportCronRuns { runner, reports })).unwrap();
         }
     }
 
@@ -412,10 +375,8 @@ impl CronWorld {
     /// To the next moment at which something happens.
     pub(crate) fn advance(&mut self, target: Timestamp) {
         let answer = self.in_flight.first().map(|(ends, ..)| *ends);
-        let deadline = self
-            .planner
-            .next_deadline()
-            .map(|deadline| Timestamp(deadline.0.saturating_add_signed(-self.offset)));
+        let deadline =
+            self.planner.next_deadline().map(|deadline| Timestamp(deadline.0.saturating_add_signed(-self.offset)));
         let next = [answer, deadline, Some(target)].into_iter().flatten();
         self.real = next.min().unwrap().clamp(self.real, target);
         self.report();
@@ -445,8 +406,7 @@ impl CronWorld {
 
     /// A pacemaker that was gone comes back.
     pub(crate) fn restart(&mut self, node: NodeId) {
-        self.apply(&Command::AbandonCronRuns(AbandonCronRuns { runner: node }))
-            .unwrap();
+        self.apply(&Command::AbandonCronRuns(AbandonCronRuns { runner: node })).unwrap();
         self.dead_nodes.remove(&node);
     }
 
@@ -457,10 +417,7 @@ impl CronWorld {
 
     /// Something that has nothing to do with crons is written to the log.
     pub(crate) fn upload_again(&mut self) {
-        self.apply(&Command::CommitPackage(CommitPackage {
-            package: package("source"),
-        }))
-        .unwrap();
+        self.apply(&Command::CommitPackage(CommitPackage { package: package("source") })).unwrap();
     }
 
     pub(crate) fn step_clock(&mut self, milliseconds: i64) {
@@ -471,8 +428,7 @@ impl CronWorld {
     pub(crate) fn runs(&self, application: ApplicationId, name: &str) -> Vec<CronRun> {
         let record = &self.state.applications()[&application].crons[&key(name)];
         let runs = record.runs.iter();
-        runs.map(|run| self.state.cron_run(*run).unwrap().clone())
-            .collect()
+        runs.map(|run| self.state.cron_run(*run).unwrap().clone()).collect()
     }
 
     pub(crate) fn phases(&self, application: ApplicationId, name: &str) -> Vec<RunPhase> {
@@ -511,21 +467,15 @@ impl CronWorld {
     /// The commands of people, one without an answer but done or refused.
     pub(crate) fn suspend(&mut self, application: ApplicationId, name: &str) {
         let cron = key(name);
-        self.apply(&Command::SuspendCron(SuspendCron { application, cron }))
-            .unwrap();
+        self.apply(&Command::SuspendCron(SuspendCron { application, cron })).unwrap();
     }
 
     pub(crate) fn resume(&mut self, application: ApplicationId, name: &str) {
         let cron = key(name);
-        self.apply(&Command::ResumeCron(ResumeCron { application, cron }))
-            .unwrap();
+        self.apply(&Command::ResumeCron(ResumeCron { application, cron })).unwrap();
     }
 
-    pub(crate) fn start_run(
-        &mut self,
-        application: ApplicationId,
-        name: &str,
-    ) -> Result<Outcome, Rejection> {
+    pub(crate) fn start_run(&mut self, application: ApplicationId, name: &str) -> Result<Outcome, Rejection> {
         let cron = key(name);
         self.apply(&Command::StartCronRun(StartCronRun { application, cron }))
     }

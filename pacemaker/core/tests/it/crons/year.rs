@@ -13,12 +13,7 @@ use pacemaker_core::records::crons::CronDecision;
 const APPLICATIONS: usize = 100;
 const CRONS_EACH: usize = 10;
 const YEAR: u64 = 365 * DAY;
-const ZONES: [&str; 4] = [
-    "UTC",
-    "Europe/Paris",
-    "America/New_York",
-    "Australia/Lord_Howe",
-];
+const ZONES: [&str; 4] = ["UTC", "Europe/Paris", "America/New_York", "Australia/Lord_Howe"];
 
 /// What was decided about the slots of one cron, as it happened.
 #[derive(Clone, Debug, Default)]
@@ -37,21 +32,13 @@ fn spec(number: usize, random: &mut Random) -> CronSpec {
         1..=20 => format!("{minute} {hour} * * *"),
         21..=220 => format!("{minute} {hour} * * {}", random.below(7)),
         221..=799 => format!("{minute} {hour} {} * *", random.between(1, 31)),
-        _ => format!(
-            "{minute} {hour} {} {} *",
-            random.between(1, 28),
-            random.between(1, 12)
-        ),
+        _ => format!("{minute} {hour} {} {} *", random.between(1, 28), random.between(1, 12)),
     };
     let name = format!("c{:02}", number % CRONS_EACH);
     CronSpec {
         timezone: Zone::parse(random.pick(&ZONES).unwrap()).unwrap(),
-        overlap: *random
-            .pick(&[Overlap::Allow, Overlap::Forbid, Overlap::Replace])
-            .unwrap(),
-        missed: *random
-            .pick(&[MissedPolicy::Skip, MissedPolicy::Once])
-            .unwrap(),
+        overlap: *random.pick(&[Overlap::Allow, Overlap::Forbid, Overlap::Replace]).unwrap(),
+        missed: *random.pick(&[MissedPolicy::Skip, MissedPolicy::Once]).unwrap(),
         retries: u32::try_from(random.below(3)).unwrap(),
         timeout: Span::seconds(60),
         ..cron(&name, &runspec)
@@ -70,9 +57,7 @@ impl Year {
         world.check_every = u64::MAX;
         world.keeps_history = false;
         let mut random = Random::new(seed);
-        let specs: Vec<CronSpec> = (0..APPLICATIONS * CRONS_EACH)
-            .map(|number| spec(number, &mut random))
-            .collect();
+        let specs: Vec<CronSpec> = (0..APPLICATIONS * CRONS_EACH).map(|number| spec(number, &mut random)).collect();
         for (number, crons) in specs.chunks(CRONS_EACH).enumerate() {
             world.deploy(&with_crons(&format!("app{number}"), crons.to_vec()));
         }
@@ -80,11 +65,7 @@ impl Year {
         world.granularity = SECOND;
         world.failures = 50;
         let ledgers = vec![Ledger::default(); specs.len()];
-        Self {
-            world,
-            specs,
-            ledgers,
-        }
+        Self { world, specs, ledgers }
     }
 
     /// Decides and commits until nothing is due, and keeps a ledger of it.
@@ -106,25 +87,15 @@ impl Year {
 
     fn record(&mut self, decision: &CronDecision) {
         match decision {
-            CronDecision::Fire {
-                application,
-                cron,
-                scheduled,
-                ..
-            } => self.ledger(*application, cron).fired.push(*scheduled),
-            CronDecision::Skip {
-                application,
-                cron,
-                scheduled,
-                ..
-            } => self.ledger(*application, cron).skipped.push(*scheduled),
-            CronDecision::Miss {
-                application,
-                cron,
-                first,
-                last,
-                ..
-            } => self.ledger(*application, cron).missed.push((*first, *last)),
+            CronDecision::Fire { application, cron, scheduled, .. } => {
+                self.ledger(*application, cron).fired.push(*scheduled)
+            }
+            CronDecision::Skip { application, cron, scheduled, .. } => {
+                self.ledger(*application, cron).skipped.push(*scheduled)
+            }
+            CronDecision::Miss { application, cron, first, last, .. } => {
+                self.ledger(*application, cron).missed.push((*first, *last))
+            }
             CronDecision::Claim { .. } | CronDecision::Lose { .. } => {}
             CronDecision::Rewind { .. } => panic!("the clock is right: {decision:?}"),
             CronDecision::Wait { .. } => panic!("there is room for all: {decision:?}"),
@@ -160,10 +131,7 @@ impl Year {
             {
                 let is_fired = runs.next_if(|run| **run == slot).is_some();
                 let is_skipped = skips.next_if(|skip| **skip == slot).is_some();
-                let is_missed = ledger
-                    .missed
-                    .iter()
-                    .any(|(first, last)| (*first..=*last).contains(&slot));
+                let is_missed = ledger.missed.iter().any(|(first, last)| (*first..=*last).contains(&slot));
                 let outcomes = u32::from(is_fired) + u32::from(is_skipped) + u32::from(is_missed);
                 assert_eq!(outcomes, 1, "{slot} of {spec:?}: {ledger:?}");
                 fired += usize::from(is_fired);

@@ -12,8 +12,8 @@ use pacemaker_core::records::settings::Value;
 
 use super::generators::sealed;
 use super::{
-    DEFAULT, LIVE, add_workspaces, application, begin, definition, deploy, finish, hello,
-    image_manifest, manifest, requests, run, stub, submit, try_run, world_offering, world_with,
+    DEFAULT, LIVE, add_workspaces, application, begin, definition, deploy, finish, hello, image_manifest, manifest,
+    requests, run, stub, submit, try_run, world_offering, world_with,
 };
 use crate::world::{Behaviour, World};
 
@@ -27,22 +27,16 @@ fn set(world: &mut World, name: &str, value: Option<Value>) {
 
 fn deploy_with(world: &mut World, manifest: &str, imports: &[(&str, &str)]) -> Vec<Difference> {
     let mut request = requests::upload(world, DEFAULT, manifest);
-    request.options.imports = imports
-        .iter()
-        .map(|(key, value)| requests::import(key, value))
-        .collect();
+    request.options.imports = imports.iter().map(|(key, value)| requests::import(key, value)).collect();
     run(world, |world| requests::derive(world, &request))
 }
 
 /// The plain settings, as `KEY=value` with spaces between them.
 fn variables(world: &World) -> String {
-    let all = definition(world, DEFAULT)
-        .variables
-        .into_iter()
-        .map(|(key, value)| match value {
-            Value::Plain(text) => format!("{key}={text}"),
-            Value::Secret(_) => key,
-        });
+    let all = definition(world, DEFAULT).variables.into_iter().map(|(key, value)| match value {
+        Value::Plain(text) => format!("{key}={text}"),
+        Value::Secret(_) => key,
+    });
     all.collect::<Vec<_>>().join(" ")
 }
 
@@ -78,23 +72,14 @@ fn repeated_deployment_is_derived_differently_but_has_no_second_effect() {
     let request = with_database(&mut world, &manifest("", "", ""));
     let first = requests::derive(&world, &request).unwrap();
     let outcome = world.apply(&first.clone().with_key("key")).unwrap();
-    let (second, before) = (
-        requests::derive(&world, &request).unwrap(),
-        world.state.clone(),
-    );
+    let (second, before) = (requests::derive(&world, &request).unwrap(), world.state.clone());
 
     let repeated = world.apply(&second.clone().with_key("key"));
 
     assert_ne!(first, second);
     assert_eq!(repeated, Ok(outcome));
     assert!(world.state == before);
-    assert_eq!(
-        (
-            definition(&world, DEFAULT).services.len(),
-            &*variables(&world)
-        ),
-        (1, "LEVEL=1")
-    );
+    assert_eq!((definition(&world, DEFAULT).services.len(), &*variables(&world)), (1, "LEVEL=1"));
 }
 
 #[test]
@@ -103,10 +88,7 @@ fn deployment_is_refused_if_the_definition_has_changed_since_it_was_derived() {
     let command = requests::deploy(&mut world, DEFAULT, &manifest("", "", "")).unwrap();
     set(&mut world, "LEVEL", Some(plain("1")));
 
-    assert_eq!(
-        submit(&mut world, &command).unwrap_err().code,
-        RejectionCode::Stale
-    );
+    assert_eq!(submit(&mut world, &command).unwrap_err().code, RejectionCode::Stale);
 }
 
 #[test]
@@ -121,11 +103,7 @@ fn imported_value_follows_its_file_until_a_command_sets_or_unsets_it() {
 
     let comparison = deploy_with(&mut world, &text, &file("2"));
     assert_eq!(variables(&world), "FOLLOWS=2 SAME=1 SET=mine");
-    assert!(
-        comparison
-            .iter()
-            .any(|effect| (effect.part, &*effect.name) == (Part::Variable, "FOLLOWS"))
-    );
+    assert!(comparison.iter().any(|effect| (effect.part, &*effect.name) == (Part::Variable, "FOLLOWS")));
 
     deploy_with(&mut world, &text, &[]);
     assert_eq!(variables(&world), "FOLLOWS=2 SAME=1 SET=mine");
@@ -139,11 +117,7 @@ fn imported_value_still_follows_after_a_rollback_and_a_later_type_gets_its_file(
     deploy_with(&mut world, &text, &[("web/MODE", "2")]);
     run(&mut world, |world| Ok(requests::rollback(world, DEFAULT)));
 
-    deploy_with(
-        &mut world,
-        &text,
-        &[("web/MODE", "3"), ("worker/MODE", "3")],
-    );
+    deploy_with(&mut world, &text, &[("web/MODE", "3"), ("worker/MODE", "3")]);
 
     assert_eq!(variables(&world), "web/MODE=3 worker/MODE=3");
 }
@@ -152,13 +126,7 @@ fn imported_value_still_follows_after_a_rollback_and_a_later_type_gets_its_file(
 fn image_follows_its_setting_in_a_deployment_and_in_a_change_of_settings() {
     let mut world = world_offering(84, IMAGE, &["1", "network"]);
     let image = |definition: pacemaker_core::records::definitions::Definition| {
-        definition
-            .types()
-            .last()
-            .unwrap()
-            .image_reference()
-            .unwrap()
-            .to_owned()
+        definition.types().last().unwrap().image_reference().unwrap().to_owned()
     };
     deploy_with(&mut world, &image_manifest(1), &[("TAG", "15")]);
 
@@ -166,8 +134,7 @@ fn image_follows_its_setting_in_a_deployment_and_in_a_change_of_settings() {
 
     assert_eq!(image(definition(&world, DEFAULT)), "work:15");
     let with = |name, value| {
-        let Command::ChangeSettings(change) = requests::env(DEFAULT, name, Some(plain(value)))
-        else {
+        let Command::ChangeSettings(change) = requests::env(DEFAULT, name, Some(plain(value))) else {
             unreachable!("it changes settings");
         };
         let define = world.state.define_with_images(&change, &|_, _| None);
@@ -175,12 +142,7 @@ fn image_follows_its_setting_in_a_deployment_and_in_a_change_of_settings() {
     };
     assert_eq!(with("TAG", "16"), Ok(Some("work:16".to_owned())));
     assert_eq!(with("OTHER", "16"), Ok(None));
-    assert!(
-        with("TAG", "no tag")
-            .unwrap_err()
-            .message
-            .contains("check TAG")
-    );
+    assert!(with("TAG", "no tag").unwrap_err().message.contains("check TAG"));
 }
 
 #[test]
@@ -188,22 +150,14 @@ fn stale_setting_of_an_older_pm_does_not_downgrade_an_image_and_unset_is_remembe
     let mut world = world_offering(84, IMAGE, &["1", "network"]);
     set(&mut world, "TAG", Some(plain("13")));
     set(&mut world, "DEBUG", Some(plain("1")));
-    let literal =
-        image_manifest(1).replace("'work:1', image_template: 'work:${TAG:-1}'", "'work:15'");
+    let literal = image_manifest(1).replace("'work:1', image_template: 'work:${TAG:-1}'", "'work:15'");
     deploy(&mut world, DEFAULT, &literal);
     set(&mut world, "DEBUG", None);
 
-    let comparison = deploy_with(
-        &mut world,
-        &image_manifest(1),
-        &[("TAG", "15"), ("DEBUG", "1")],
-    );
+    let comparison = deploy_with(&mut world, &image_manifest(1), &[("TAG", "15"), ("DEBUG", "1")]);
 
     assert_eq!(variables(&world), "TAG=15");
-    assert!(
-        comparison.iter().all(|effect| effect.part != Part::Image),
-        "{comparison:?}"
-    );
+    assert!(comparison.iter().all(|effect| effect.part != Part::Image), "{comparison:?}");
 }
 
 #[test]
@@ -213,10 +167,7 @@ fn image_cannot_refer_to_a_secret() {
 
     let refusal = requests::deploy(&mut world, DEFAULT, &manifest).unwrap_err();
 
-    assert!(
-        refusal.message.contains("cannot refer to API_TOKEN"),
-        "{refusal}"
-    );
+    assert!(refusal.message.contains("cannot refer to API_TOKEN"), "{refusal}");
 }
 
 #[test]
@@ -225,11 +176,7 @@ fn file_replaces_no_database_of_a_running_application_and_spares_a_new_one_an_em
     let first_deployment = |imports: &[&str]| {
         let mut world = world_offering(84, server(POSTGRES).unwrap().runtime, &["17"]);
         let mut request = with_database(&mut world, &text);
-        request.options.imports.extend(
-            imports
-                .iter()
-                .map(|name| requests::import(name, "elsewhere")),
-        );
+        request.options.imports.extend(imports.iter().map(|name| requests::import(name, "elsewhere")));
         run(&mut world, |world| requests::derive(world, &request));
         world
     };
@@ -248,10 +195,7 @@ fn changed_directory_that_only_filled_a_volume_is_named_once() {
     let mut warnings = |page| {
         let mut request = requests::upload(&mut world, DEFAULT, &text);
         let entries = [("index.html".to_owned(), page), ("logo.png".to_owned(), 7)];
-        request
-            .options
-            .seeds
-            .insert("html".to_owned(), entries.into());
+        request.options.seeds.insert("html".to_owned(), entries.into());
         let comparison = run(&mut world, |world| requests::derive(world, &request));
         let warnings = comparison.into_iter().filter(Difference::needs_consent);
         warnings.map(|effect| effect.text).collect::<String>()
@@ -260,46 +204,30 @@ fn changed_directory_that_only_filled_a_volume_is_named_once() {
     let [first, changed, again] = [1, 2, 2].map(&mut warnings);
 
     assert_eq!([first, again], ["", ""]);
-    assert!(
-        changed.starts_with("the changes to `html/index.html` are not"),
-        "{changed}"
-    );
+    assert!(changed.starts_with("the changes to `html/index.html` are not"), "{changed}");
 }
 
 #[test]
 fn promotion_during_an_upgrade_is_stored_with_the_older_commands() {
     let mut world = World::with_first_protocol(84, 1);
     let protocol = ProtocolVersion(4);
-    world
-        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
-        .unwrap();
+    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     deploy(&mut world, DEFAULT, &manifest("", "", ""));
     add_workspaces(&mut world);
     super::edit(&mut world, |wanted| {
-        wanted
-            .set(&super::type_name("web"), "command", Some("other"))
-            .unwrap();
+        wanted.set(&super::type_name("web"), "command", Some("other")).unwrap();
     });
     let original = application(&world, DEFAULT).id;
     let content = world.state.deployed(original).unwrap();
 
-    let derived = requests::derive_all(
-        &world,
-        &requests::deployment(LIVE, content, CodeSource::Promotion(original)),
-    );
+    let derived = requests::derive_all(&world, &requests::deployment(LIVE, content, CodeSource::Promotion(original)));
 
     let commands = derived.unwrap().commands;
-    assert!(
-        matches!(commands[..], [Command::Define(_), Command::Deploy(_)]),
-        "{commands:?}"
-    );
+    assert!(matches!(commands[..], [Command::Define(_), Command::Deploy(_)]), "{commands:?}");
     for command in &commands {
         try_run(&mut world, command).unwrap();
     }
-    assert_eq!(
-        definition(&world, LIVE).overrides,
-        definition(&world, DEFAULT).overrides
-    );
+    assert_eq!(definition(&world, LIVE).overrides, definition(&world, DEFAULT).overrides);
 }
 
 #[test]
@@ -313,58 +241,28 @@ fn dry_run_compares_with_the_current_release_while_another_deployment_runs() {
 
     assert_eq!(copy.set_aside_job(&stub(DEFAULT), &hello()), Some(job));
 
-    let rehearsal = copy
-        .rehearse(&[command], world.now, &world.reports)
-        .unwrap();
-    assert!(
-        rehearsal
-            .comparison
-            .iter()
-            .any(|effect| effect.part == Part::Code)
-    );
+    let rehearsal = copy.rehearse(&[command], world.now, &world.reports).unwrap();
+    assert!(rehearsal.comparison.iter().any(|effect| effect.part == Part::Code));
 }
 
 #[test]
 fn automatic_rollback_names_the_secret_that_it_revives() {
     let mut world = world_with(&manifest("", "", ""));
     set(&mut world, "API_KEY", Some(Value::Secret(sealed(1))));
-    let replace = requests::by_user(
-        &world,
-        requests::env(DEFAULT, "API_KEY", Some(Value::Secret(sealed(2)))),
-    );
+    let replace = requests::by_user(&world, requests::env(DEFAULT, "API_KEY", Some(Value::Secret(sealed(2)))));
     let job = begin(&mut world, &replace, Behaviour::Good);
     finish(&mut world, job);
-    let (id, watch) = (
-        application(&world, DEFAULT).id,
-        application(&world, DEFAULT).watch,
-    );
-    let failed = FailRelease {
-        application: id,
-        watch: watch.unwrap(),
-        reason: "its requests fail".to_owned(),
-    };
+    let (id, watch) = (application(&world, DEFAULT).id, application(&world, DEFAULT).watch);
+    let failed = FailRelease { application: id, watch: watch.unwrap(), reason: "its requests fail".to_owned() };
 
     world.apply(&Command::FailRelease(failed)).unwrap();
 
     let job = application(&world, DEFAULT).job.unwrap();
     finish(&mut world, job);
-    let story = world
-        .state
-        .job_view(job, RouterPorts::plain(80))
-        .unwrap()
-        .story;
-    let revived = story
-        .comparison
-        .iter()
-        .find(|effect| effect.risk == Some(Risk::RevivesSecret));
+    let story = world.state.job_view(job, RouterPorts::plain(80)).unwrap().story;
+    let revived = story.comparison.iter().find(|effect| effect.risk == Some(Risk::RevivesSecret));
     assert_eq!(revived.map(|effect| &*effect.name), Some("API_KEY"));
-    let view = world
-        .state
-        .application_views(RouterPorts::plain(80))
-        .remove(0);
+    let view = world.state.application_views(RouterPorts::plain(80)).remove(0);
     let reason = view.versions[0].retreat.clone().unwrap();
-    assert!(
-        reason.contains("earlier values again: `API_KEY`"),
-        "{reason}"
-    );
+    assert!(reason.contains("earlier values again: `API_KEY`"), "{reason}");
 }

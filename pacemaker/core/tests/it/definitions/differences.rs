@@ -16,9 +16,7 @@ struct Entries(BTreeSet<(Part, String, String)>);
 pub(super) fn differences(before: &Definition, after: &Definition) -> BTreeSet<(Part, String)> {
     let (old, new) = (Entries::of(before), Entries::of(after));
     // The first code is named as a whole.
-    let is_detail = |part: &Part| {
-        before.code.is_none() && [Part::Process, Part::InheritedVariable].contains(part)
-    };
+    let is_detail = |part: &Part| before.code.is_none() && [Part::Process, Part::InheritedVariable].contains(part);
     old.0
         .symmetric_difference(&new.0)
         .filter(|(part, _, _)| !is_detail(part))
@@ -60,48 +58,25 @@ impl Entries {
             all.add_code(code);
         }
         for (of, values) in overrides {
-            all.add(
-                Part::Override,
-                values
-                    .iter()
-                    .map(|(key, value)| (format!("{of}/{key}"), value)),
-            );
+            all.add(Part::Override, values.iter().map(|(key, value)| (format!("{of}/{key}"), value)));
         }
         all.add(Part::Variable, variables);
         all.add(Part::Quantity, quantities);
-        all.add(
-            Part::Service,
-            services.iter().map(|one| (&one.name, ("added", one))),
-        );
+        all.add(Part::Service, services.iter().map(|one| (&one.name, ("added", one))));
         all.add(Part::KeptPath, keep.iter().map(|path| (path, "added")));
         all.add(Part::Domain, domains);
+        all.add(Part::Access, access.networks.iter().map(|one| (format!("allow {one}"), true)));
         all.add(
             Part::Access,
-            access
-                .networks
-                .iter()
-                .map(|one| (format!("allow {one}"), true)),
-        );
-        all.add(
-            Part::Access,
-            access
-                .passwords
-                .iter()
-                .map(|(user, value)| (format!("password of {user}"), value.reveal())),
+            access.passwords.iter().map(|(user, value)| (format!("password of {user}"), value.reveal())),
         );
         all.add(Part::Access, [("login", access.login)]);
         all.add(Part::Access, [("maintenance", maintenance)]);
         all.add(Part::ErrorPage, error_pages);
         all.add(Part::Cron, crons);
         all.add(Part::LogDrain, drains.clone());
-        all.add(
-            Part::Channel,
-            channels.iter().map(|one| (&one.receiver, one)),
-        );
-        all.add(
-            Part::Repository,
-            repository.iter().map(|one| (&one.url, one)),
-        );
+        all.add(Part::Channel, channels.iter().map(|one| (&one.receiver, one)));
+        all.add(Part::Repository, repository.iter().map(|one| (&one.url, one)));
         all.add(Part::Previews, &previews.variables);
         all.add(Part::Previews, [("scrubbing command", &previews.scrub)]);
         all.add(Part::State, [("", stopped)]);
@@ -109,39 +84,17 @@ impl Entries {
     }
 
     fn add_code(&mut self, code: &Code) {
-        let Code {
-            manifest,
-            source,
-            package,
-            revision,
-            has_sandbox,
-            spec,
-            workspace_secrets,
-        } = code;
-        self.add(
-            Part::Code,
-            [("", (manifest, source, package, revision, has_sandbox))],
-        );
+        let Code { manifest, source, package, revision, has_sandbox, spec, workspace_secrets } = code;
+        self.add(Part::Code, [("", (manifest, source, package, revision, has_sandbox))]);
         self.add(Part::InheritedVariable, workspace_secrets);
-        self.add(
-            Part::Service,
-            spec.services.iter().map(|one| (&one.name, ("used", one))),
-        );
+        self.add(Part::Service, spec.services.iter().map(|one| (&one.name, ("used", one))));
         self.add(Part::KeptPath, spec.keep.iter().map(|path| (path, "used")));
         for mut one in spec.instance_types.iter().cloned() {
             // The platform chooses the node.
             one.placement.node = None;
             let of = &one.name;
-            self.add(
-                Part::InheritedVariable,
-                one.env.iter().map(|(name, value)| (name, (of, value))),
-            );
-            self.add(
-                Part::Cron,
-                one.crons
-                    .iter()
-                    .map(|cron| (format!("{of}/{}", cron.name), cron)),
-            );
+            self.add(Part::InheritedVariable, one.env.iter().map(|(name, value)| (name, (of, value))));
+            self.add(Part::Cron, one.crons.iter().map(|cron| (format!("{of}/{}", cron.name), cron)));
             let mut fields = json!(one);
             let program = fields["runtime"]["program"].as_object_mut().unwrap();
             self.add(Part::Image, [(of, program.remove("source"))]);

@@ -12,10 +12,7 @@ use super::risks::risks;
 use super::{DEFAULT, definition, edit, manifest, requests, run, world_with};
 
 fn with_variable(name: &str, value: Value) -> Definition {
-    Definition {
-        variables: [(name.to_owned(), value)].into(),
-        ..Definition::default()
-    }
+    Definition { variables: [(name.to_owned(), value)].into(), ..Definition::default() }
 }
 
 #[test]
@@ -53,20 +50,9 @@ fn pruning_passwords_opens_access_even_if_the_new_release_has_a_login() {
     let mut known = definition(&world, DEFAULT);
     known.code.as_mut().unwrap().manifest = manifest("", "access: {login: people}", "");
 
-    let wanted = known
-        .applied(ApplicationDocument::default(), Unmentioned::Prune)
-        .unwrap();
-    let comparison = run(&mut world, |world| {
-        requests::define(world, DEFAULT, wanted, Operation::Edit)
-    });
+    let wanted = known.applied(ApplicationDocument::default(), Unmentioned::Prune).unwrap();
+    let comparison = run(&mut world, |world| requests::define(world, DEFAULT, wanted, Operation::Edit));
 
-    assert_eq!(
-        risks(&comparison),
-        [(Risk::OpensAccess, Part::Access, "web")]
-    );
-    assert!(
-        definition(&world, DEFAULT)
-            .types()
-            .any(|one| one.rules.login)
-    );
+    assert_eq!(risks(&comparison), [(Risk::OpensAccess, Part::Access, "web")]);
+    assert!(definition(&world, DEFAULT).types().any(|one| one.rules.login));
 }

@@ -17,15 +17,9 @@ fn command_in_a_failed_first_release_binds_the_files_to_its_node() {
     finish(&mut world, job);
     let id = application(&world, DEFAULT).id;
 
-    let (node, assigned) = world
-        .state
-        .one_off((id, None), None, InstanceId(99), &[])
-        .unwrap();
+    let (node, assigned) = world.state.one_off((id, None), None, InstanceId(99), &[]).unwrap();
     let run = StartRun {
-        target: VersionTarget {
-            application: id,
-            version: assigned.subject.version,
-        },
+        target: VersionTarget { application: id, version: assigned.subject.version },
         instance_type: assigned.instance_type,
         node,
         program: "setup".to_owned(),
@@ -34,10 +28,7 @@ fn command_in_a_failed_first_release_binds_the_files_to_its_node() {
     world.apply(&Command::StartRun(run)).unwrap();
 
     let failed = application(&world, DEFAULT);
-    assert_eq!(
-        (failed.current, failed.data_node, failed.has_files),
-        (None, Some(node), true)
-    );
+    assert_eq!((failed.current, failed.data_node, failed.has_files), (None, Some(node), true));
 }
 
 #[test]
@@ -55,10 +46,7 @@ fn process_gets_the_commit_if_it_is_a_hash() {
             });
         });
 
-        let (_, assigned) = world
-            .state
-            .one_off((id, None), None, InstanceId(99), &[])
-            .unwrap();
+        let (_, assigned) = world.state.one_off((id, None), None, InstanceId(99), &[]).unwrap();
 
         assert_eq!(assigned.env.get("PM_COMMIT").map(String::as_str), expected);
     }

@@ -8,14 +8,12 @@ use common::id::JobId;
 use common::job::{JobState, StepName};
 use common::manifest::runtime::IMAGE;
 use common::public_url::RouterPorts;
-use pacemaker_core::command::{
-    AbortJob, Command, ContinueFirstStart, KeepFoundData, Restart, Rollback, Scale,
-};
+use pacemaker_core::command::{AbortJob, Command, ContinueFirstStart, KeepFoundData, Restart, Rollback, Scale};
 use pacemaker_core::procedures::first_start::Remedy;
 
 use super::{
-    DEFAULT, application, begin, definition, deploy, manifest, processes, requests, serve,
-    serve_until, type_name, world_offering,
+    DEFAULT, application, begin, definition, deploy, manifest, processes, requests, serve, serve_until, type_name,
+    world_offering,
 };
 use crate::world::{Behaviour, World};
 
@@ -32,11 +30,7 @@ fn begin_first(world: &mut World, line: &str, behaviour: Behaviour) -> JobId {
 
 /// Lets the instances report that they have created `notes.db`.
 fn report_database(world: &mut World) {
-    let reports = world
-        .reports
-        .hearts
-        .values_mut()
-        .flat_map(|heart| &mut heart.report.instances);
+    let reports = world.reports.hearts.values_mut().flat_map(|heart| &mut heart.report.instances);
     for usage in reports.flat_map(|report| &mut report.usage) {
         usage.new_databases = vec!["notes.db".to_owned()];
     }
@@ -45,31 +39,17 @@ fn report_database(world: &mut World) {
 /// One step of the cluster, and of the duty. Every first release creates a database.
 fn observe(world: &mut World, job: JobId) {
     serve(world);
-    let visited = world
-        .state
-        .due_visit(job)
-        .filter(|due| world.state.has_reports_of(due.application, &world.reports));
+    let visited = world.state.due_visit(job).filter(|due| world.state.has_reports_of(due.application, &world.reports));
     let command = world.state.correction(job).or_else(|| {
         let due = visited?;
         report_database(world);
-        let created = world
-            .state
-            .created_paths(due.application, &BTreeSet::new(), &world.reports);
+        let created = world.state.created_paths(due.application, &BTreeSet::new(), &world.reports);
         let remedy = created.filter(|_| due.keeps).map(Remedy::Keep);
-        Some(ContinueFirstStart {
-            job,
-            findings: Vec::new(),
-            remedy,
-        })
+        Some(ContinueFirstStart { job, findings: Vec::new(), remedy })
     });
     if let Some(command) = command {
-        world
-            .apply(&Command::ContinueFirstStart(command.clone()))
-            .unwrap();
-        assert!(
-            world.apply(&Command::ContinueFirstStart(command)).is_err(),
-            "it is done only once"
-        );
+        world.apply(&Command::ContinueFirstStart(command.clone())).unwrap();
+        assert!(world.apply(&Command::ContinueFirstStart(command)).is_err(), "it is done only once");
     }
 }
 
@@ -97,47 +77,23 @@ fn one_job_corrects_the_port_and_keeps_the_database() {
     let findings = finish_observed(&mut world, job);
 
     let job = world.job(job);
-    assert!(
-        job.steps
-            .iter()
-            .all(|step| step.state == JobState::Succeeded),
-        "{job:#?} {findings}"
-    );
-    assert_eq!(
-        (job.state, job.parts.len(), job.version_number.0),
-        (JobState::Succeeded, 2, 3)
-    );
-    assert_eq!(
-        definition(&world, DEFAULT).overrides[&type_name("web")]["port"],
-        "3000"
-    );
+    assert!(job.steps.iter().all(|step| step.state == JobState::Succeeded), "{job:#?} {findings}");
+    assert_eq!((job.state, job.parts.len(), job.version_number.0), (JobState::Succeeded, 2, 3));
+    assert_eq!(definition(&world, DEFAULT).overrides[&type_name("web")]["port"], "3000");
     assert_eq!(kept(&world), "`notes.db`");
-    assert!(
-        findings.contains("with port 3000") && findings.contains("keeping `notes.db`"),
-        "{findings}"
-    );
+    assert!(findings.contains("with port 3000") && findings.contains("keeping `notes.db`"), "{findings}");
 }
 
 #[test]
 fn database_of_the_release_commands_is_kept_before_they_run_again() {
     let mut world = cluster();
-    let job = begin_first(
-        &mut world,
-        "release: {commands: [migrate]}",
-        Behaviour::MigratesUnkeptDatabase,
-    );
+    let job = begin_first(&mut world, "release: {commands: [migrate]}", Behaviour::MigratesUnkeptDatabase);
 
     let findings = finish_observed(&mut world, job);
 
     assert_eq!(world.job(job).state, JobState::Succeeded, "{findings}");
     let retry = world.job(world.job(job).parts[0]);
-    assert!(
-        retry
-            .steps
-            .iter()
-            .any(|step| step.name == StepName::Release),
-        "{retry:#?}"
-    );
+    assert!(retry.steps.iter().any(|step| step.name == StepName::Release), "{retry:#?}");
     assert_eq!(kept(&world), "`db.sqlite3`, `notes.db`");
 }
 
@@ -150,10 +106,7 @@ fn failure_without_a_remedy_is_that_of_the_deployment() {
 
     let job = world.job(job);
     let failure = job.failure.as_ref().unwrap();
-    assert_eq!(
-        (failure.step, failure.output_tail.as_str()),
-        (StepName::Healthy, "last words")
-    );
+    assert_eq!((failure.step, failure.output_tail.as_str()), (StepName::Healthy, "last words"));
     assert!(job.parts.is_empty() && application(&world, DEFAULT).busy_with().is_none());
 }
 
@@ -166,10 +119,7 @@ fn only_a_first_start_is_corrected() {
 
     finish_observed(&mut world, job);
 
-    assert_eq!(
-        (world.job(job).state, world.job(job).parts.len()),
-        (JobState::Failed, 0)
-    );
+    assert_eq!((world.job(job).state, world.job(job).parts.len()), (JobState::Failed, 0));
 }
 
 /// Lets the hearts find these paths in every instance that a job is about to replace.
@@ -187,9 +137,7 @@ pub(super) fn answer_searches(world: &mut World, paths: Option<&[KeptPath]>) {
 /// Runs a job whose search finds `notes.db`, which no report has mentioned.
 fn run_with_database(world: &mut World, command: &Command) {
     let job = begin(world, command, Behaviour::Good);
-    serve_until(world, |world| {
-        world.state.due_search(job).is_some() || world.job(job).state.is_final()
-    });
+    serve_until(world, |world| world.state.due_search(job).is_some() || world.job(job).state.is_final());
     answer_searches(world, Some(&["notes.db".to_owned().try_into().unwrap()]));
     serve_until(world, |world| world.job(job).state.is_final());
     assert_eq!(world.job(job).state, JobState::Succeeded);
@@ -246,14 +194,9 @@ fn database_is_kept_on_its_node_after_scaling_to_zero() {
     let mut world = cluster_with_two_releases(PLANNED);
     let (writer, _) = processes(&world, DEFAULT, "web").pop_first().unwrap();
     let node = world.state.instances()[&writer].node;
-    let scale = Scale {
-        application: application(&world, DEFAULT).id,
-        quantities: [(type_name("web"), 0)].into(),
-    };
+    let scale = Scale { application: application(&world, DEFAULT).id, quantities: [(type_name("web"), 0)].into() };
     world.apply(&Command::Scale(scale)).unwrap();
-    serve_until(&mut world, |world| {
-        !world.state.instances().contains_key(&writer)
-    });
+    serve_until(&mut world, |world| !world.state.instances().contains_key(&writer));
     let command = unobserved(&mut world, PLANNED);
 
     run_with_database(&mut world, &command);
@@ -314,15 +257,8 @@ fn first_start_ends_whenever_it_is_aborted_or_its_leader_changes() {
 
             finish_observed(&mut world, job);
             let has_succeeded = world.job(job).state == JobState::Succeeded;
-            assert_eq!(
-                has_succeeded,
-                application(&world, DEFAULT).current.is_some(),
-                "after {steps} steps"
-            );
-            assert!(
-                is_aborted || kept(&world) == "`notes.db`",
-                "after {steps} steps"
-            );
+            assert_eq!(has_succeeded, application(&world, DEFAULT).current.is_some(), "after {steps} steps");
+            assert!(is_aborted || kept(&world) == "`notes.db`", "after {steps} steps");
             serve_until(&mut world, |world| {
                 application(world, DEFAULT).busy_with().is_none()
                     && (!has_succeeded || !processes(world, DEFAULT, "web").is_empty())

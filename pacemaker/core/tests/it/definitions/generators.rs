@@ -43,28 +43,13 @@ pub(super) fn sealed(number: impl std::fmt::Display) -> Sealed {
 pub(super) fn random_value(random: &mut Random) -> Value {
     let number = random.below(3);
     let url = format!("postgres://app:{SECRET}@db.example.com/{number}");
-    choose(
-        random,
-        &[
-            Value::Plain(number.to_string()),
-            Value::Plain(url),
-            Value::Secret(sealed(number)),
-        ],
-    )
+    choose(random, &[Value::Plain(number.to_string()), Value::Plain(url), Value::Secret(sealed(number))])
 }
 
 pub(super) fn random_manifest(random: &mut Random) -> String {
     let env = format!("env: {{API_KEY: {SECRET}{}}}", random.below(2));
     manifest(
-        choose(
-            random,
-            &[
-                "",
-                env.as_str(),
-                "keep: [uploads]",
-                "release: {commands: [migrate]}",
-            ],
-        ),
+        choose(random, &["", env.as_str(), "keep: [uploads]", "release: {commands: [migrate]}"]),
         choose(
             random,
             &[
@@ -99,12 +84,7 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
     let variant = random.below(3);
     // A scrubbing command is refused next to an outside service.
     let has_scrub = random.one_in(2);
-    let maintenance = Maintenance {
-        allow: Vec::new(),
-        hold: None,
-        retry_after: Span::seconds(60),
-        page: None,
-    };
+    let maintenance = Maintenance { allow: Vec::new(), hold: None, retry_after: Span::seconds(60), page: None };
     let command = BTreeMap::from([("command".to_owned(), format!("run {variant}"))]);
     Definition {
         code,
@@ -112,38 +92,20 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
         variables: ["LEVEL", choose(random, &["STORE", "worker/STORE"])]
             .map(|name| (name.to_owned(), random_value(random)))
             .into(),
-        quantities: ["web", "worker"]
-            .map(|name| (type_name(name), choose(random, &[1, 2])))
-            .into(),
+        quantities: ["web", "worker"].map(|name| (type_name(name), choose(random, &[1, 2]))).into(),
         services: Vec::from_iter((!has_scrub).then(|| outside_service(variant))),
-        keep: few(random, |number| {
-            KeptPath::try_from(format!("data{number}")).unwrap()
-        }),
-        domains: few(random, |number| {
-            domain(&format!("{workspace}{number}.example.com"))
-        }),
+        keep: few(random, |number| KeptPath::try_from(format!("data{number}")).unwrap()),
+        domains: few(random, |number| domain(&format!("{workspace}{number}.example.com"))),
         access: AccessRules {
-            networks: few(random, |number| {
-                format!("10.{number}.0.0/16")
-                    .parse::<common::network::Network>()
-                    .unwrap()
-            }),
-            passwords: few(random, |number| {
-                (format!("guest{number}"), Secret::new(sealed(variant).0))
-            }),
+            networks: few(random, |number| format!("10.{number}.0.0/16").parse::<common::network::Network>().unwrap()),
+            passwords: few(random, |number| (format!("guest{number}"), Secret::new(sealed(variant).0))),
             login: random.one_in(2),
             ..AccessRules::default()
         },
-        maintenance: random
-            .one_in(3)
-            .then(|| (maintenance, Some(format!("<p>Back at {variant}</p>")))),
-        error_pages: few(random, |number| {
-            (502 + number, format!("<p>Error {variant}</p>"))
-        }),
+        maintenance: random.one_in(3).then(|| (maintenance, Some(format!("<p>Back at {variant}</p>")))),
+        error_pages: few(random, |number| (502 + number, format!("<p>Error {variant}</p>"))),
         crons: few(random, |number| added_cron(number, variant)),
-        drains: few(random, |number| {
-            (format!("logs{number}.example.com"), sealed(number))
-        }),
+        drains: few(random, |number| (format!("logs{number}.example.com"), sealed(number))),
         channels: few(random, |number| Subscription {
             kind: ChannelKind::Webhook,
             address: sealed(variant),
@@ -166,35 +128,19 @@ pub(super) fn random_definition(world: &mut World, workspace: &str) -> Definitio
             variables: [("STORE".to_owned(), random_value(random))].into(),
             scrub: has_scrub.then(|| format!("scrub {variant}")),
         },
-        stopped: choose(
-            random,
-            &[
-                None,
-                None,
-                None,
-                Some(Stopped::All),
-                Some(Stopped::Background),
-            ],
-        ),
+        stopped: choose(random, &[None, None, None, Some(Stopped::All), Some(Stopped::Background)]),
     }
 }
 
 pub(super) fn domain(name: &str) -> (HostPattern, DomainDocument) {
-    (
-        HostPattern::parse(name).unwrap(),
-        DomainDocument {
-            instance_type: type_name("web"),
-            redirect_to: None,
-        },
-    )
+    (HostPattern::parse(name).unwrap(), DomainDocument { instance_type: type_name("web"), redirect_to: None })
 }
 
 pub(super) fn outside_service(variant: u64) -> ServiceSpec {
     ServiceSpec {
         name: ServiceName::parse("mail").unwrap(),
         plugin: PluginName::parse(PARAMETERS).unwrap(),
-        parameters: serde_json::from_value(serde_json::json!({"password": sealed(variant).0}))
-            .unwrap(),
+        parameters: serde_json::from_value(serde_json::json!({"password": sealed(variant).0})).unwrap(),
         env: BTreeMap::new(),
         extensions: Vec::new(),
         standby: false,
@@ -205,11 +151,5 @@ pub(super) fn outside_service(variant: u64) -> ServiceSpec {
 fn added_cron(number: u16, hour: u64) -> (CronKey, CronSpec) {
     let mut spec = cron(&format!("task{number}"), &format!("0 {hour} * * *"));
     spec.uri = format!("/task?key={SECRET}");
-    (
-        CronKey {
-            instance_type: type_name("web"),
-            name: spec.name.clone(),
-        },
-        spec,
-    )
+    (CronKey { instance_type: type_name("web"), name: spec.name.clone() }, spec)
 }

@@ -8,11 +8,7 @@ use super::{manifest, type_name};
 
 /// Reads a manifest whose type `web` has one more line, and an override.
 fn overridden(line: &str, key: &str, value: &str) -> Result<VersionSpec, Vec<Fault>> {
-    parse_with(
-        &manifest("", line, ""),
-        &with_override(key, value).overrides,
-    )
-    .map(|checked| checked.spec)
+    parse_with(&manifest("", line, ""), &with_override(key, value).overrides).map(|checked| checked.spec)
 }
 
 fn with_override(key: &str, value: &str) -> Definition {
@@ -25,48 +21,24 @@ fn with_override(key: &str, value: &str) -> Definition {
 fn an_override_has_the_effect_of_editing_the_manifest() {
     for (line, key, value, edited) in [
         ("", "health", "/up", "health: {path: /up}"),
-        (
-            "limits: {cpu: 2}",
-            "memory",
-            "1G",
-            "limits: {cpu: 2, memory: 1G}",
-        ),
+        ("limits: {cpu: 2}", "memory", "1G", "limits: {cpu: 2, memory: 1G}"),
         ("health: {path: /up}", "health", "off", ""),
-        (
-            "limits: {cpu: 2, memory: 1G}",
-            "memory",
-            "OFF",
-            "limits: {cpu: 2}",
-        ),
+        ("limits: {cpu: 2, memory: 1G}", "memory", "OFF", "limits: {cpu: 2}"),
         ("", "scale.max", "off", ""),
         // M2
         ("", "https.redirect", "true", "https: {redirect: true}"),
-        (
-            "https: {redirect: true}",
-            "hsts",
-            "1y",
-            "https: {redirect: true, hsts: 1y}",
-        ),
+        ("https: {redirect: true}", "hsts", "1y", "https: {redirect: true, hsts: 1y}"),
         ("https: {redirect: true}", "HTTPS.Redirect", "off", ""),
         ("", "timeouts.answer", "5m", "timeouts: {answer: 5m}"),
         ("", "timeouts.idle", "2h", "timeouts: {idle: 2h}"),
         ("", "compress", "true", "compress: true"),
         ("compress: true", "compress", "off", ""),
         ("", "stop.signal", "QUIT", "stop: {signal: QUIT}"),
-        (
-            "stop: {signal: INT}",
-            "stop_grace_period",
-            "2m",
-            "stop: {signal: INT, grace: 2m}",
-        ),
+        ("stop: {signal: INT}", "stop_grace_period", "2m", "stop: {signal: INT, grace: 2m}"),
     ] {
         let spec = overridden(line, key, value).unwrap();
 
-        assert_eq!(
-            spec,
-            parse(&manifest("", edited, "")).unwrap().spec,
-            "{key}={value}"
-        );
+        assert_eq!(spec, parse(&manifest("", edited, "")).unwrap().spec, "{key}={value}");
     }
 }
 
@@ -75,12 +47,7 @@ fn unknown_keys_and_invalid_values_are_refused() {
     let unknown = Definition::default().set(&type_name("web"), "hostnames", Some("example.com"));
 
     assert!(unknown.unwrap_err().message.contains("cannot be set"));
-    for (key, value) in [
-        ("limits.memroy", "1G"),
-        ("memory", "plenty"),
-        ("stop.signal", "STOP"),
-        ("port", "70000"),
-    ] {
+    for (key, value) in [("limits.memroy", "1G"), ("memory", "plenty"), ("stop.signal", "STOP"), ("port", "70000")] {
         assert!(overridden("", key, value).is_err(), "{key}={value}");
     }
 }

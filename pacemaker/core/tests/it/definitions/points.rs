@@ -7,18 +7,14 @@ use common::id::{ApplicationId, ServiceName};
 use common::manifest::service::FILESYSTEM;
 use common::protocol::ProtocolVersion;
 use common::time::Span;
-use pacemaker_core::command::{
-    AdoptProtocol, Command, MakePoint, MarkPoint, RenewRepositoryKeys, ReturnToPoint,
-};
+use pacemaker_core::command::{AdoptProtocol, Command, MakePoint, MarkPoint, RenewRepositoryKeys, ReturnToPoint};
 use pacemaker_core::limits::{POINTS_MAX, PROTECTED_PERIOD, VERSIONS_PER_APPLICATION_MAX};
 use pacemaker_core::protection::{GapHandling, PointDepth, PointRequest};
 use pacemaker_core::records::repositories::Watch;
 use pacemaker_core::records::settings::Value;
 
 use super::generators::sealed;
-use super::{
-    DEFAULT, application, definition, deploy, manifest, requests, serve_until, try_run, world_with,
-};
+use super::{DEFAULT, application, definition, deploy, manifest, requests, serve_until, try_run, world_with};
 use crate::stories::notified_endings::connect;
 use crate::stories::protection::protect;
 use crate::world::World;
@@ -29,11 +25,7 @@ pub(super) const SERVICES: [&str; 2] = ["exports", "uploads"];
 /// A manifest with two directories, and one more line for the type `web`.
 pub(super) fn shop_manifest(web: &str) -> String {
     let services = SERVICES.map(|name| format!("{{name: {name}, plugin: {FILESYSTEM}}}"));
-    format!(
-        "{}services: [{}]\n",
-        manifest("", web, ""),
-        services.join(", ")
-    )
+    format!("{}services: [{}]\n", manifest("", web, ""), services.join(", "))
 }
 
 /// A protected application in `DEFAULT` that has written one row.
@@ -51,16 +43,8 @@ pub(super) fn id(world: &World) -> ApplicationId {
 
 /// The services with data that the current release uses.
 pub(super) fn used_services(world: &World) -> Vec<ServiceName> {
-    let services = application(world, DEFAULT)
-        .current_version()
-        .unwrap()
-        .spec
-        .services
-        .iter();
-    services
-        .filter(|service| service.has_data())
-        .map(|service| service.name.clone())
-        .collect()
+    let services = application(world, DEFAULT).current_version().unwrap().spec.services.iter();
+    services.filter(|service| service.has_data()).map(|service| service.name.clone()).collect()
 }
 
 /// A visitor adds a row to each of them.
@@ -74,23 +58,12 @@ pub(super) fn write(world: &mut World) {
 }
 
 pub(super) fn points(world: &World) -> Vec<ReturnPoint> {
-    world
-        .state
-        .protection_view(id(world), world.now)
-        .unwrap()
-        .points
+    world.state.protection_view(id(world), world.now).unwrap().points
 }
 
 pub(super) fn return_to(world: &World, point: u64, keeps_data: bool) -> Command {
     let application = id(world);
-    requests::by_user(
-        world,
-        Command::ReturnToPoint(ReturnToPoint {
-            application,
-            point,
-            keeps_data,
-        }),
-    )
+    requests::by_user(world, Command::ReturnToPoint(ReturnToPoint { application, point, keeps_data }))
 }
 
 pub(super) fn request(world: &World, depth: PointDepth) -> PointRequest {
@@ -104,19 +77,12 @@ pub(super) fn request(world: &World, depth: PointDepth) -> PointRequest {
 
 /// Orders the backups that a point lacks, and then records it.
 pub(super) fn make_point(world: &mut World, request: &PointRequest) {
-    let command = |before| {
-        Command::MakePoint(MakePoint {
-            request: request.clone(),
-            before,
-        })
-    };
+    let command = |before| Command::MakePoint(MakePoint { request: request.clone(), before });
     while !world.state.plan_point(request, world.now).is_ready() {
         world.apply(&command(None)).unwrap();
         serve_until(world, |world| world.state.wanted_backups().is_empty());
     }
-    world
-        .apply(&command(Some("agent: changed it".to_owned())))
-        .unwrap();
+    world.apply(&command(Some("agent: changed it".to_owned()))).unwrap();
 }
 
 /// Makes the points that a trial of a command asks for, as the API does.
@@ -129,10 +95,7 @@ pub(super) fn make_points_before(world: &mut World, command: &Command) {
         return;
     }
     for (application, needed) in world.state.points_before(&after) {
-        let request = PointRequest {
-            application,
-            ..request(world, needed.depth)
-        };
+        let request = PointRequest { application, ..request(world, needed.depth) };
         make_point(world, &request);
     }
 }
@@ -164,16 +127,10 @@ fn points_expire_after_a_week_and_their_numbers_are_not_used_again() {
     set(&mut world, "COLOR", Value::Plain("red".to_owned()));
     world.now = world.now.after(PROTECTED_PERIOD).after(Span::seconds(1));
 
-    let (request, undo) = (
-        request(&world, PointDepth::Definition),
-        return_to(&world, 1, true),
-    );
+    let (request, undo) = (request(&world, PointDepth::Definition), return_to(&world, 1, true));
     make_point(&mut world, &request);
 
-    assert_eq!(
-        Vec::from_iter(points(&world).iter().map(|point| point.number)),
-        [2]
-    );
+    assert_eq!(Vec::from_iter(points(&world).iter().map(|point| point.number)), [2]);
     assert!(world.apply(&undo).is_err());
 }
 
@@ -184,19 +141,9 @@ fn only_a_change_that_can_write_data_needs_new_backups() {
     make_point(&mut world, &first);
     write(&mut world);
 
-    let missing = |depth| {
-        world
-            .state
-            .plan_point(&request(&world, depth), world.now)
-            .to_back_up
-            .len()
-    };
+    let missing = |depth| world.state.plan_point(&request(&world, depth), world.now).to_back_up.len();
 
-    let depths = [
-        PointDepth::Definition,
-        PointDepth::Recent,
-        PointDepth::Exact,
-    ];
+    let depths = [PointDepth::Definition, PointDepth::Recent, PointDepth::Exact];
     assert_eq!(depths.map(missing), [0, 0, SERVICES.len()]);
 }
 
@@ -210,13 +157,7 @@ fn point_past_the_limit_waits_for_a_person_and_displaces_no_other() {
 
     let plan = world.state.plan_point(&request, world.now);
 
-    assert!(
-        !plan.is_possible()
-            && plan
-                .reasons(GapHandling::Wait)
-                .unwrap()
-                .contains("the limit")
-    );
+    assert!(!plan.is_possible() && plan.reasons(GapHandling::Wait).unwrap().contains("the limit"));
     assert_eq!(points(&world).len(), POINTS_MAX);
 }
 
@@ -225,20 +166,11 @@ fn gaps_on_full_disk(world: &mut World) -> Vec<GapHandling> {
     let first = request(world, PointDepth::Exact);
     make_point(world, &first);
     write(world);
-    let disk = Some(DiskFill {
-        used: 90 << 30,
-        free: 10 << 30,
-    });
-    let request = PointRequest {
-        disk,
-        ..request(world, PointDepth::Exact)
-    };
+    let disk = Some(DiskFill { used: 90 << 30, free: 10 << 30 });
+    let request = PointRequest { disk, ..request(world, PointDepth::Exact) };
     let plan = world.state.plan_point(&request, world.now);
     assert!(plan.is_possible() && plan.to_back_up.is_empty(), "{plan:?}");
-    assert!(
-        plan.gaps[0].reason.contains("would lack `exports`"),
-        "{plan:?}"
-    );
+    assert!(plan.gaps[0].reason.contains("would lack `exports`"), "{plan:?}");
     plan.gaps.iter().map(|gap| gap.handling).collect()
 }
 
@@ -251,20 +183,13 @@ fn point_that_would_fill_the_disk_names_what_it_lacks_and_waits() {
 fn shop_of_format_5() -> World {
     let mut world = World::with_first_protocol(67, 1);
     let protocol = ProtocolVersion(5);
-    world
-        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
-        .unwrap();
+    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     deploy(&mut world, DEFAULT, &shop_manifest(""));
     let application = id(&world);
     protect(&mut world, application);
     write(&mut world);
     for before in [None, Some("agent: deploy".to_owned())] {
-        world
-            .apply(&Command::MarkPoint(MarkPoint {
-                application,
-                before,
-            }))
-            .unwrap();
+        world.apply(&Command::MarkPoint(MarkPoint { application, before })).unwrap();
         serve_until(&mut world, |world| world.state.wanted_backups().is_empty());
     }
     world.adopt_protocol();
@@ -273,10 +198,7 @@ fn shop_of_format_5() -> World {
 
 #[test]
 fn earlier_protection_only_warns_about_a_full_disk() {
-    assert_eq!(
-        gaps_on_full_disk(&mut shop_of_format_5()),
-        [GapHandling::Warn; 2]
-    );
+    assert_eq!(gaps_on_full_disk(&mut shop_of_format_5()), [GapHandling::Warn; 2]);
 }
 
 #[test]
@@ -296,22 +218,12 @@ fn point_of_format_5_restores_its_release_and_its_data() {
 fn undoing_a_renewal_keeps_the_webhook() {
     let mut world = shop();
     let application = id(&world);
-    let watch = Watch {
-        hook_url: Some("https://cluster.test/hook".to_owned()),
-        ..Watch::default()
-    };
+    let watch = Watch { hook_url: Some("https://cluster.test/hook".to_owned()), ..Watch::default() };
     connect(&mut world, application, watch);
     let before = world.state.repository(application).unwrap().clone();
-    let renew = RenewRepositoryKeys {
-        application,
-        secrets: sealed(1),
-    };
+    let renew = RenewRepositoryKeys { application, secrets: sealed(1) };
     try_run(&mut world, &Command::RenewRepositoryKeys(renew)).unwrap();
-    let point = points(&world)
-        .iter()
-        .map(|point| point.number)
-        .max()
-        .unwrap();
+    let point = points(&world).iter().map(|point| point.number).max().unwrap();
 
     let undo = return_to(&world, point, true);
     try_run(&mut world, &undo).unwrap();

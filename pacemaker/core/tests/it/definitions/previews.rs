@@ -10,8 +10,8 @@ use pacemaker_core::users::Rights;
 
 use super::generators::SECRET;
 use super::{
-    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, finish, manifest, processes,
-    requests, run, stub, submit, world_with,
+    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, finish, manifest, processes, requests, run, stub,
+    submit, world_with,
 };
 use crate::world::{Behaviour, World};
 
@@ -37,10 +37,7 @@ fn workspace_variable(name: &str, value: &str) -> Command {
         variables: [(name.parse().unwrap(), Some(value.to_owned()))].into(),
         ..WorkspaceChange::default()
     };
-    Command::ChangeWorkspace(ChangeWorkspace {
-        workspace: stub(DEFAULT),
-        change,
-    })
+    Command::ChangeWorkspace(ChangeWorkspace { workspace: stub(DEFAULT), change })
 }
 
 #[test]
@@ -62,20 +59,13 @@ fn unscrubbed_preview_refuses_deployments_and_starts() {
         requests::stop(&world, PREVIEW),
         requests::edit(&world, PREVIEW, |wanted| wanted.stopped = None).unwrap(),
         requests::publish(&world, PREVIEW, super::LIVE).unwrap(),
-        Command::Restart(Restart {
-            application: application(&world, PREVIEW).id,
-        }),
+        Command::Restart(Restart { application: application(&world, PREVIEW).id }),
     ];
 
     let refusals = commands.map(|command| submit(&mut world, &command).unwrap_err());
 
     assert_eq!(state, JobState::Failed);
-    assert!(
-        refusals
-            .iter()
-            .all(|one| one.message.contains("not been scrubbed")),
-        "{refusals:#?}"
-    );
+    assert!(refusals.iter().all(|one| one.message.contains("not been scrubbed")), "{refusals:#?}");
     assert!(processes(&world, PREVIEW, "web").is_empty());
 }
 
@@ -83,69 +73,31 @@ fn unscrubbed_preview_refuses_deployments_and_starts() {
 fn preview_gets_the_variables_and_limits_of_its_originals_workspace() {
     let mut world = world_with(&manifest("", "", ""));
     world.apply(&workspace_variable("REGION", "north")).unwrap();
-    let limits = WorkspaceLimits {
-        instances: Some(4),
-        ..WorkspaceLimits::default()
-    };
-    world
-        .apply(&Command::LimitWorkspace(LimitWorkspace {
-            workspace: stub(DEFAULT),
-            limits,
-        }))
-        .unwrap();
+    let limits = WorkspaceLimits { instances: Some(4), ..WorkspaceLimits::default() };
+    world.apply(&Command::LimitWorkspace(LimitWorkspace { workspace: stub(DEFAULT), limits })).unwrap();
 
     run(&mut world, |world| requests::preview(world));
     deploy(&mut world, PREVIEW, &manifest("", "", ""));
 
-    assert!(
-        definition(&world, PREVIEW)
-            .types()
-            .all(|one| one.env["REGION"] == "north")
-    );
+    assert!(definition(&world, PREVIEW).types().all(|one| one.env["REGION"] == "north"));
     let larger = requests::edit(&world, PREVIEW, |wanted| {
         wanted.quantities.insert(super::type_name("web"), 5);
-        wanted
-            .domains
-            .extend([super::generators::domain("shop.example.com")]);
+        wanted.domains.extend([super::generators::domain("shop.example.com")]);
     });
-    assert_eq!(
-        submit(&mut world, &larger.unwrap()).unwrap_err().code,
-        RejectionCode::LimitExceeded
-    );
+    assert_eq!(submit(&mut world, &larger.unwrap()).unwrap_err().code, RejectionCode::LimitExceeded);
 }
 
 #[test]
 fn roles_for_the_original_apply_to_its_preview_but_not_the_reverse() {
     let (world, _) = scrub(Behaviour::Good);
-    let [original, preview] =
-        [DEFAULT, PREVIEW].map(|at| Scope::Application(application(&world, at).id));
-    let developer = |scope| {
-        Rights::of(Grant {
-            role: UserRole::Developer,
-            scope,
-        })
-    };
+    let [original, preview] = [DEFAULT, PREVIEW].map(|at| Scope::Application(application(&world, at).id));
+    let developer = |scope| Rights::of(Grant { role: UserRole::Developer, scope });
 
-    for scope in [
-        original,
-        Scope::Workspace(application(&world, DEFAULT).workspace),
-    ] {
-        assert!(
-            world
-                .state
-                .allows(&developer(scope), UserRole::Developer, preview)
-        );
-        assert!(
-            !world
-                .state
-                .allows(&developer(scope), UserRole::Operator, preview)
-        );
+    for scope in [original, Scope::Workspace(application(&world, DEFAULT).workspace)] {
+        assert!(world.state.allows(&developer(scope), UserRole::Developer, preview));
+        assert!(!world.state.allows(&developer(scope), UserRole::Operator, preview));
     }
-    assert!(
-        !world
-            .state
-            .allows(&developer(preview), UserRole::Viewer, original)
-    );
+    assert!(!world.state.allows(&developer(preview), UserRole::Viewer, original));
 }
 
 #[test]
@@ -157,12 +109,7 @@ fn workspace_variable_with_a_password_in_a_url_is_refused() {
 
     assert!(refusal.message.contains("--secret"), "{refusal}");
     assert!(!refusal.message.contains(SECRET), "{refusal}");
-    world
-        .apply(&workspace_variable(
-            "STORE",
-            "postgres://db.example.com/app",
-        ))
-        .unwrap();
+    world.apply(&workspace_variable("STORE", "postgres://db.example.com/app")).unwrap();
 }
 
 #[test]
@@ -182,8 +129,5 @@ fn unscrubbed_preview_refuses_one_off_commands_of_users() {
 
     let refusal = world.apply(&command).unwrap_err();
 
-    assert!(
-        refusal.message.contains("until its data is scrubbed"),
-        "{refusal}"
-    );
+    assert!(refusal.message.contains("until its data is scrubbed"), "{refusal}");
 }

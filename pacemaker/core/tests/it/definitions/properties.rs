@@ -12,8 +12,8 @@ use pacemaker_core::records::definitions::Definition;
 use super::differences::differences;
 use super::generators::{SECRET, choose, random_definition, random_manifest, random_value};
 use super::{
-    DEFAULT, LIVE, PREVIEW, add_workspaces, application, definition, image_manifest, requests,
-    stub, submit, try_run, type_name, world_offering,
+    DEFAULT, LIVE, PREVIEW, add_workspaces, application, definition, image_manifest, requests, stub, submit, try_run,
+    type_name, world_offering,
 };
 use crate::world::World;
 
@@ -29,19 +29,13 @@ pub(super) const OPERATIONS: [(&str, Attempt); 18] = [
     ("follow", follow),
     ("scale", scale),
     ("deploy", deploy),
-    ("rollback", |world, at| {
-        check(world, &requests::rollback(world, at))
-    }),
+    ("rollback", |world, at| check(world, &requests::rollback(world, at))),
     ("code-only rollback", roll_back_code),
     ("stop", |world, at| check(world, &requests::stop(world, at))),
-    ("start", |world, at| {
-        check(world, &requests::start(world, at))
-    }),
+    ("start", |world, at| check(world, &requests::start(world, at))),
     ("define", define),
     ("promote", promote),
-    ("publish", |world, at| {
-        check(world, &requests::publish(world, at, other(at))?)
-    }),
+    ("publish", |world, at| check(world, &requests::publish(world, at, other(at))?)),
     ("delete and undelete", delete_and_undelete),
     ("apply", |world, at| apply(world, at, Unmentioned::Keep)),
     ("deploy images", deploy_images),
@@ -63,10 +57,7 @@ fn comparison_names_every_change_and_applying_an_export_changes_nothing() {
             let ((name, attempt), at) = if seed == 0 {
                 (in_order, DEFAULT)
             } else {
-                (
-                    choose(&mut world.random, &OPERATIONS),
-                    choose(&mut world.random, &deployed),
-                )
+                (choose(&mut world.random, &OPERATIONS), choose(&mut world.random, &deployed))
             };
             println!("seed {seed}: {name} in {at}");
             match attempt(&mut world, at) {
@@ -83,20 +74,14 @@ fn comparison_names_every_change_and_applying_an_export_changes_nothing() {
 fn check(world: &mut World, command: &Command) -> Result<(), Rejection> {
     let before = WORKSPACES.map(|at| (at, definition(world, at)));
     let comparison = try_run(world, command)?;
-    assert!(
-        !format!("{comparison:?}").contains(SECRET),
-        "{comparison:#?}"
-    );
+    assert!(!format!("{comparison:?}").contains(SECRET), "{comparison:#?}");
     for (at, before) in before {
         let after = definition(world, at);
         let mut unnamed = differences(&before, &after);
         for one in comparison.iter().filter(|one| one.workspace == stub(at)) {
             unnamed.remove(&(one.part, one.name.clone()));
         }
-        assert!(
-            unnamed.is_empty(),
-            "{unnamed:?} of {at} is not in {comparison:#?}"
-        );
+        assert!(unnamed.is_empty(), "{unnamed:?} of {at} is not in {comparison:#?}");
         if after != before {
             check_export(world, at, &after);
         }
@@ -108,16 +93,9 @@ fn check_export(world: &mut World, at: &str, known: &Definition) {
     let text = serde_json::to_string(&known.clone().export()).unwrap();
     assert!(!text.contains(SECRET), "{text}");
     for unmentioned in [Unmentioned::Keep, Unmentioned::Prune] {
-        let wanted = known
-            .clone()
-            .applied(serde_json::from_str(&text).unwrap(), unmentioned)
-            .unwrap();
+        let wanted = known.clone().applied(serde_json::from_str(&text).unwrap(), unmentioned).unwrap();
         let command = requests::define(world, at, wanted, Operation::Edit).unwrap();
-        assert_eq!(
-            submit(world, &command),
-            Ok((Outcome::Done, Vec::new())),
-            "{unmentioned:?}"
-        );
+        assert_eq!(submit(world, &command), Ok((Outcome::Done, Vec::new())), "{unmentioned:?}");
         assert_eq!(definition(world, at), *known, "{unmentioned:?}");
     }
 }
@@ -128,30 +106,15 @@ fn other(workspace: &str) -> &'static str {
 
 fn define(world: &mut World, at: &str) -> Result<(), Rejection> {
     let wanted = random_definition(world, at);
-    check(
-        world,
-        &requests::define(world, at, wanted, Operation::Edit)?,
-    )
+    check(world, &requests::define(world, at, wanted, Operation::Edit)?)
 }
 
 fn set(world: &mut World, at: &str) -> Result<(), Rejection> {
-    let values = [
-        ("command", Some("other")),
-        ("command", None),
-        ("memory", Some("256M")),
-        ("health", Some("off")),
-    ];
+    let values = [("command", Some("other")), ("command", None), ("memory", Some("256M")), ("health", Some("off"))];
     let (key, value) = choose(&mut world.random, &values);
     let mut wanted = definition(world, at);
-    wanted.set(
-        &type_name(choose(&mut world.random, &["web", "worker"])),
-        key,
-        value,
-    )?;
-    check(
-        world,
-        &requests::define(world, at, wanted, Operation::Edit)?,
-    )
+    wanted.set(&type_name(choose(&mut world.random, &["web", "worker"])), key, value)?;
+    check(world, &requests::define(world, at, wanted, Operation::Edit)?)
 }
 
 fn env(world: &mut World, at: &str) -> Result<(), Rejection> {
@@ -171,17 +134,9 @@ fn random_deployment(world: &mut World, at: &str, manifest: &str) -> DeploymentR
     let mut request = requests::upload(world, at, manifest);
     for key in ["TAG", "LEVEL", "worker/QUEUE"] {
         let value = world.random.below(3).to_string();
-        request.options.imports.extend(
-            world
-                .random
-                .one_in(2)
-                .then(|| requests::import(key, &value)),
-        );
+        request.options.imports.extend(world.random.one_in(2).then(|| requests::import(key, &value)));
     }
-    let path = world
-        .random
-        .one_in(3)
-        .then(|| "media".to_owned().try_into().unwrap());
+    let path = world.random.one_in(3).then(|| "media".to_owned().try_into().unwrap());
     if request.checked.spec.images().next().is_none() {
         request.content.suggested_keep.extend(path);
     }
@@ -198,10 +153,7 @@ fn deploy_images(world: &mut World, at: &str) -> Result<(), Rejection> {
     // An image cannot keep the paths of other code, so this begins without them.
     let mut wanted = definition(world, at);
     wanted.keep.clear();
-    check(
-        world,
-        &requests::define(world, at, wanted, Operation::Edit)?,
-    )?;
+    check(world, &requests::define(world, at, wanted, Operation::Edit)?)?;
     let manifest = image_manifest(world.random.below(2));
     let request = random_deployment(world, at, &manifest);
     check(world, &requests::derive(world, &request)?)
@@ -209,8 +161,7 @@ fn deploy_images(world: &mut World, at: &str) -> Result<(), Rejection> {
 
 /// A deployment that only its command refuses, because no node has the language. It must leave no trace.
 fn deploy_in_vain(world: &mut World, at: &str) -> Result<(), Rejection> {
-    let manifest =
-        random_manifest(&mut world.random).replace("shell, version: 1", "shell, version: 2");
+    let manifest = random_manifest(&mut world.random).replace("shell, version: 1", "shell, version: 2");
     let request = random_deployment(world, at, &manifest);
     let (command, before) = (requests::derive(world, &request)?, world.state.clone());
     assert!(submit(world, &command).is_err());
@@ -225,23 +176,15 @@ fn roll_back_code(world: &mut World, at: &str) -> Result<(), Rejection> {
     };
     check(world, &requests::reuse(world, at, &release)?)?;
     let after = definition(world, at);
-    assert_eq!(
-        (after.variables, after.overrides),
-        (before.variables, before.overrides)
-    );
+    assert_eq!((after.variables, after.overrides), (before.variables, before.overrides));
     Ok(())
 }
 
 fn promote(world: &mut World, at: &str) -> Result<(), Rejection> {
     let original = application(world, at).id;
     let content = world.state.deployed(original).unwrap();
-    let source = choose(
-        &mut world.random,
-        &[
-            CodeSource::Promotion(original),
-            CodeSource::PromotionWithSettings(original),
-        ],
-    );
+    let source =
+        choose(&mut world.random, &[CodeSource::Promotion(original), CodeSource::PromotionWithSettings(original)]);
     let request = requests::deployment(other(at), content, source);
     check(world, &requests::derive(world, &request)?)
 }
@@ -260,9 +203,7 @@ fn delete_and_undelete(world: &mut World, at: &str) -> Result<(), Rejection> {
     // Previews cannot be undeleted.
     let at = if at == PREVIEW { DEFAULT } else { at };
     let before = WORKSPACES.map(|at| (at, definition(world, at)));
-    let delete = Command::DeleteApplication(DeleteApplication {
-        application: application(world, at).id,
-    });
+    let delete = Command::DeleteApplication(DeleteApplication { application: application(world, at).id });
     let delete = requests::by_user(world, delete);
     try_run(world, &delete)?;
     assert_eq!(definition(world, at), Definition::default());
@@ -301,8 +242,5 @@ fn apply(world: &mut World, at: &str, unmentioned: Unmentioned) -> Result<(), Re
         ..ApplicationDocument::default()
     };
     let wanted = known.applied(document, unmentioned)?;
-    check(
-        world,
-        &requests::define(world, at, wanted, Operation::Edit)?,
-    )
+    check(world, &requests::define(world, at, wanted, Operation::Edit)?)
 }

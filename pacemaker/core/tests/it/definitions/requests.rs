@@ -5,13 +5,11 @@ use std::collections::BTreeMap;
 use common::application::image::ImageConfig;
 use common::digest::Digest;
 use common::secret::Secret;
-use pacemaker_core::command::{
-    ChangeSettings, Command, Deployed, Rejection, Rollback, Scale, SetStopped, StartRun,
-};
+use pacemaker_core::command::{ChangeSettings, Command, Deployed, Rejection, Rollback, Scale, SetStopped, StartRun};
 use pacemaker_core::definition::Operation;
 use pacemaker_core::deployment::{
-    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment,
-    NewSetting, ResolvedImage, ResolvedImages, Surroundings,
+    CodeSource, DeploymentError, DeploymentOptions, DeploymentRequest, DerivedDeployment, NewSetting, ResolvedImage,
+    ResolvedImages, Surroundings,
 };
 use pacemaker_core::records::applications::{Version, VersionTarget};
 use pacemaker_core::records::definitions::{DataSource, Definition};
@@ -23,23 +21,11 @@ use crate::world::World;
 
 pub(super) type Request = Result<Command, Rejection>;
 
-pub(super) fn define(
-    world: &World,
-    workspace: &str,
-    wanted: Definition,
-    operation: Operation,
-) -> Request {
-    world
-        .state
-        .define(&stub(workspace), &hello(), wanted, operation)
-        .map(Command::Define)
+pub(super) fn define(world: &World, workspace: &str, wanted: Definition, operation: Operation) -> Request {
+    world.state.define(&stub(workspace), &hello(), wanted, operation).map(Command::Define)
 }
 
-pub(super) fn edit(
-    world: &World,
-    workspace: &str,
-    change: impl FnOnce(&mut Definition),
-) -> Request {
+pub(super) fn edit(world: &World, workspace: &str, change: impl FnOnce(&mut Definition)) -> Request {
     let mut wanted = definition(world, workspace);
     change(&mut wanted);
     define(world, workspace, wanted, Operation::Edit)
@@ -53,9 +39,7 @@ pub(super) fn deploy(world: &mut World, workspace: &str, manifest: &str) -> Requ
 
 /// Uploads a new source, and returns the plain request to deploy it.
 pub(super) fn upload(world: &mut World, workspace: &str, manifest: &str) -> DeploymentRequest {
-    let source = world
-        .upload(&format!("source at {}", world.state.applied()))
-        .digest;
+    let source = world.upload(&format!("source at {}", world.state.applied())).digest;
     let content = Deployed {
         manifest: manifest.to_owned(),
         source,
@@ -70,38 +54,24 @@ pub(super) fn upload(world: &mut World, workspace: &str, manifest: &str) -> Depl
     deployment(workspace, content, CodeSource::Upload)
 }
 
-pub(super) fn deployment(
-    workspace: &str,
-    content: Deployed,
-    source: CodeSource,
-) -> DeploymentRequest {
+pub(super) fn deployment(workspace: &str, content: Deployed, source: CodeSource) -> DeploymentRequest {
     DeploymentRequest {
         id: content.source.clone(),
         workspace: stub(workspace),
         checked: common::manifest::parse(&content.manifest).unwrap(),
         content,
-        options: DeploymentOptions {
-            source,
-            promote: true,
-            ..DeploymentOptions::default()
-        },
+        options: DeploymentOptions { source, promote: true, ..DeploymentOptions::default() },
         secrets: BTreeMap::new(),
         cron_key: Secret::new("A".repeat(64)),
     }
 }
 
 /// Derives a deployment. In the registries, each image has the digest of its name.
-pub(super) fn derive_all(
-    world: &World,
-    request: &DeploymentRequest,
-) -> Result<DerivedDeployment, Rejection> {
+pub(super) fn derive_all(world: &World, request: &DeploymentRequest) -> Result<DerivedDeployment, Rejection> {
     let mut images = ResolvedImages::new();
     loop {
-        let surroundings = Surroundings {
-            reports: &world.reports,
-            images: &images,
-            open: &|_, sealed| Some(sealed.0.clone()),
-        };
+        let surroundings =
+            Surroundings { reports: &world.reports, images: &images, open: &|_, sealed| Some(sealed.0.clone()) };
         let lookups = match world.state.derive_deployment(request, surroundings) {
             Ok(derived) => return Ok(derived),
             Err(DeploymentError::Refused(rejection)) => return Err(rejection),
@@ -130,9 +100,7 @@ fn only_command(derived: DerivedDeployment) -> Command {
 
 /// A value of an `.env` file, for `NAME` or `TYPE/NAME`.
 pub(super) fn import(key: &str, value: &str) -> NewSetting {
-    let (of, name) = key
-        .split_once('/')
-        .map_or((None, key), |(of, name)| (Some(type_name(of)), name));
+    let (of, name) = key.split_once('/').map_or((None, key), |(of, name)| (Some(type_name(of)), name));
     NewSetting {
         instance_type: of,
         name: name.parse().unwrap(),
@@ -157,9 +125,7 @@ pub(super) fn scale(world: &World, workspace: &str, quantity: u32) -> Command {
 }
 
 pub(super) fn rollback(world: &World, workspace: &str) -> Command {
-    Command::Rollback(Rollback {
-        application: application(world, workspace).id,
-    })
+    Command::Rollback(Rollback { application: application(world, workspace).id })
 }
 
 pub(super) fn reuse(world: &World, workspace: &str, release: &Version) -> Request {
@@ -169,17 +135,11 @@ pub(super) fn reuse(world: &World, workspace: &str, release: &Version) -> Reques
 }
 
 pub(super) fn stop(world: &World, workspace: &str) -> Command {
-    Command::SetStopped(SetStopped {
-        application: application(world, workspace).id,
-        is_stopped: true,
-    })
+    Command::SetStopped(SetStopped { application: application(world, workspace).id, is_stopped: true })
 }
 
 pub(super) fn start(world: &World, workspace: &str) -> Command {
-    Command::SetStopped(SetStopped {
-        application: application(world, workspace).id,
-        is_stopped: false,
-    })
+    Command::SetStopped(SetStopped { application: application(world, workspace).id, is_stopped: false })
 }
 
 pub(super) fn publish(world: &World, from: &str, to: &str) -> Request {
@@ -190,30 +150,19 @@ pub(super) fn publish(world: &World, from: &str, to: &str) -> Request {
 
 /// Creates or updates the preview of the application in `DEFAULT`.
 pub(super) fn preview(world: &World) -> Request {
-    world
-        .state
-        .define_preview(application(world, DEFAULT).id, &stub(PREVIEW))
-        .map(Command::Define)
+    world.state.define_preview(application(world, DEFAULT).id, &stub(PREVIEW)).map(Command::Define)
 }
 
 pub(super) fn undelete(world: &World, workspace: &str) -> Request {
     let wanted = world.state.undeleted(&stub(workspace), &hello())?;
-    define(
-        world,
-        workspace,
-        wanted,
-        Operation::Transfer(DataSource::FinalBackups),
-    )
+    define(world, workspace, wanted, Operation::Transfer(DataSource::FinalBackups))
 }
 
 /// A one-off command on the first node.
 pub(super) fn one_off(world: &World, workspace: &str) -> Command {
     let application = application(world, workspace);
     Command::StartRun(StartRun {
-        target: VersionTarget {
-            application: application.id,
-            version: application.current.unwrap(),
-        },
+        target: VersionTarget { application: application.id, version: application.current.unwrap() },
         instance_type: type_name("web"),
         node: *world.hearts.keys().next().unwrap(),
         program: "sh".to_owned(),
@@ -223,11 +172,6 @@ pub(super) fn one_off(world: &World, workspace: &str) -> Command {
 
 /// Adds an author. A command without one counts as the platform's own.
 pub(super) fn by_user(world: &World, command: Command) -> Command {
-    let author = Author {
-        name: "laura".to_owned(),
-        address: None,
-    };
-    command
-        .with_key(world.state.applied().to_string())
-        .with_author(Some(author))
+    let author = Author { name: "laura".to_owned(), address: None };
+    command.with_key(world.state.applied().to_string()).with_author(Some(author))
 }

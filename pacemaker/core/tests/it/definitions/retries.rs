@@ -8,17 +8,15 @@ use pacemaker_core::records::settings::Value;
 
 use super::generators::outside_service;
 use super::{
-    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, end_order, finish, manifest,
-    requests, run, serve_until, world_with,
+    DEFAULT, PREVIEW, application, begin, definition, deploy, edit, end_order, finish, manifest, requests, run,
+    serve_until, world_with,
 };
 use crate::world::{Behaviour, World};
 
 /// A cluster in which a user has deleted an application with data.
 fn world_after(deletion: fn(DeleteApplication) -> Command) -> World {
     let mut world = world_with(&manifest("keep: [data]", "", ""));
-    let command = deletion(DeleteApplication {
-        application: application(&world, DEFAULT).id,
-    });
+    let command = deletion(DeleteApplication { application: application(&world, DEFAULT).id });
     run(&mut world, |world| Ok(requests::by_user(world, command)));
     world
 }
@@ -34,15 +32,7 @@ fn service_of_a_failed_release_can_be_added_again() {
 
     edit(&mut world, add);
 
-    assert_eq!(
-        definition(&world, DEFAULT)
-            .code
-            .unwrap()
-            .spec
-            .services
-            .len(),
-        1
-    );
+    assert_eq!(definition(&world, DEFAULT).code.unwrap().spec.services.len(), 1);
 }
 
 #[test]
@@ -52,9 +42,7 @@ fn preview_follows_its_original_again_after_a_failed_release() {
     deploy(&mut world, PREVIEW, &manifest("", "", ""));
     let followed = application(&world, PREVIEW).followed.clone();
     let value = Value::Plain("debug".to_owned());
-    run(&mut world, |_| {
-        Ok(requests::env(DEFAULT, "LEVEL", Some(value.clone())))
-    });
+    run(&mut world, |_| Ok(requests::env(DEFAULT, "LEVEL", Some(value.clone()))));
     let command = requests::preview(&world).unwrap();
     let job = begin(&mut world, &command, Behaviour::FailsToStart);
     assert_eq!(finish(&mut world, job), JobState::Failed);
@@ -89,8 +77,7 @@ fn undelete_warns_only_of_a_service_without_a_backup() {
         world_after(|delete| Command::DeleteWithoutBackup(DeleteWithoutBackup(delete))),
     ];
 
-    let [with, without] =
-        worlds.map(|mut world| run(&mut world, |world| requests::undelete(world, DEFAULT)));
+    let [with, without] = worlds.map(|mut world| run(&mut world, |world| requests::undelete(world, DEFAULT)));
 
     let is_warning = |one: &Difference| one.needs_consent() && one.text.contains("has no backup");
     assert!(!with.iter().any(is_warning), "{with:#?}");

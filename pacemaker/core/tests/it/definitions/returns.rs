@@ -13,8 +13,8 @@ use pacemaker_core::records::services::ServiceReference;
 
 use super::points::{SERVICES, id, return_to, shop, shop_manifest, write};
 use super::{
-    DEFAULT, LIVE, application, definition, deploy, end_order, finish, processes, requests, serve,
-    serve_until, stub, submit,
+    DEFAULT, LIVE, application, definition, deploy, end_order, finish, processes, requests, serve, serve_until, stub,
+    submit,
 };
 use crate::stories::job_of;
 use crate::world::{Behaviour, World};
@@ -43,11 +43,7 @@ fn snapshot(world: &World) -> Snapshot {
 fn damaged_shop() -> (World, Snapshot) {
     let mut world = shop();
     let good = snapshot(&world);
-    deploy(
-        &mut world,
-        DEFAULT,
-        &shop_manifest("crons: [{runspec: '* * * * *', uri: /wipe}]"),
-    );
+    deploy(&mut world, DEFAULT, &shop_manifest("crons: [{runspec: '* * * * *', uri: /wipe}]"));
     write(&mut world);
     (world, good)
 }
@@ -55,28 +51,15 @@ fn damaged_shop() -> (World, Snapshot) {
 /// Deploys the shop to `LIVE`, with the row 7. Returns the command that clones that.
 fn clone_from_live(world: &mut World) -> Command {
     deploy(world, LIVE, &shop_manifest(""));
-    let [source, target] = [LIVE, DEFAULT].map(|at| ServiceReference {
-        application: application(world, at).id,
-        service: SERVICES[0].parse().unwrap(),
-    });
-    world
-        .rows
-        .insert((source.application, source.service.clone()), vec![7]);
-    requests::by_user(
-        world,
-        Command::RestoreData(RestoreData {
-            target,
-            source,
-            to: None,
-            copy: None,
-        }),
-    )
+    let [source, target] = [LIVE, DEFAULT]
+        .map(|at| ServiceReference { application: application(world, at).id, service: SERVICES[0].parse().unwrap() });
+    world.rows.insert((source.application, source.service.clone()), vec![7]);
+    requests::by_user(world, Command::RestoreData(RestoreData { target, source, to: None, copy: None }))
 }
 
 fn assert_runs(world: &mut World) {
     serve_until(world, |world| {
-        application(world, DEFAULT).busy_with().is_none()
-            && !processes(world, DEFAULT, "web").is_empty()
+        application(world, DEFAULT).busy_with().is_none() && !processes(world, DEFAULT, "web").is_empty()
     });
 }
 
@@ -89,18 +72,13 @@ fn disturb_everywhere(begin: fn() -> (World, Command, Snapshot)) {
             let job = job_of(&submit(&mut world, &command).unwrap().0);
             for _ in 0..entries {
                 let applied = world.state.applied();
-                serve_until(&mut world, |world| {
-                    world.state.applied() > applied || world.job(job).state.is_final()
-                });
+                serve_until(&mut world, |world| world.state.applied() > applied || world.job(job).state.is_final());
             }
             if world.job(job).state.is_final() {
                 assert!(entries > 2, "{:?}", world.job(job));
                 break;
             }
-            println!(
-                "{name} after {entries} steps, at {:?}",
-                world.job(job).steps
-            );
+            println!("{name} after {entries} steps, at {:?}", world.job(job).steps);
 
             disturb(&mut world, job);
 
@@ -109,16 +87,7 @@ fn disturb_everywhere(begin: fn() -> (World, Command, Snapshot)) {
             assert_runs(&mut world);
             let after = snapshot(&world);
             // An abort may come too late, and then the job says so by succeeding.
-            assert_eq!(
-                after,
-                if state == JobState::Succeeded {
-                    wanted
-                } else {
-                    before
-                },
-                "{:#?}",
-                world.job(job)
-            );
+            assert_eq!(after, if state == JobState::Succeeded { wanted } else { before }, "{:#?}", world.job(job));
         }
     }
 }
@@ -139,9 +108,7 @@ fn clone_finishes_or_leaves_the_service_as_it_was() {
         let mut world = shop();
         let command = clone_from_live(&mut world);
         let mut wanted = snapshot(&world);
-        wanted
-            .1
-            .insert((id(&world), SERVICES[0].parse().unwrap()), vec![7]);
+        wanted.1.insert((id(&world), SERVICES[0].parse().unwrap()), vec![7]);
         (world, command, wanted)
     });
 }
@@ -173,12 +140,7 @@ fn release_that_starts_on_neither_data_gives_way_to_the_one_that_ran_with_its_ne
     serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
     let change = RuleChange::Login { is_on: true };
     let application = id(&world);
-    world
-        .apply(&Command::ChangeRule(ChangeRule {
-            application,
-            change,
-        }))
-        .unwrap();
+    world.apply(&Command::ChangeRule(ChangeRule { application, change })).unwrap();
 
     assert_eq!(finish(&mut world, job), JobState::Failed);
 
@@ -194,11 +156,7 @@ fn no_other_release_begins_while_an_application_returns() {
     let job = job_of(&submit(&mut world, &command).unwrap().0);
 
     while !world.job(job).state.is_final() {
-        let change = requests::env(
-            DEFAULT,
-            "COLOR",
-            Some(super::generators::random_value(&mut world.random)),
-        );
+        let change = requests::env(DEFAULT, "COLOR", Some(super::generators::random_value(&mut world.random)));
         assert!(world.apply(&change).is_err(), "{:?}", world.job(job));
         serve(&mut world);
     }
@@ -213,13 +171,8 @@ fn return_ends_a_clone_that_would_overwrite_it() {
     let command = return_to(&world, 1, false);
     let job = job_of(&world.apply(&command).unwrap());
 
-    assert_eq!(
-        [job, clone].map(|job| finish(&mut world, job)),
-        [JobState::Succeeded, JobState::Aborted]
-    );
-    world
-        .rows
-        .retain(|(application, _), _| good.1.keys().any(|(own, _)| own == application));
+    assert_eq!([job, clone].map(|job| finish(&mut world, job)), [JobState::Succeeded, JobState::Aborted]);
+    world.rows.retain(|(application, _), _| good.1.keys().any(|(own, _)| own == application));
     assert_eq!(snapshot(&world), good);
 }
 
@@ -232,24 +185,14 @@ fn return_warns_about_a_replaced_secret_of_the_workspace() {
             ..WorkspaceChange::default()
         };
         let workspace = stub(DEFAULT);
-        world
-            .apply(&Command::ChangeWorkspace(ChangeWorkspace {
-                workspace,
-                change,
-            }))
-            .unwrap();
+        world.apply(&Command::ChangeWorkspace(ChangeWorkspace { workspace, change })).unwrap();
         deploy(&mut world, DEFAULT, &shop_manifest(""));
     }
 
     let command = return_to(&world, 2, true);
     let (_, comparison) = submit(&mut world, &command).unwrap();
 
-    assert!(
-        comparison
-            .iter()
-            .any(|effect| effect.needs_consent() && effect.name == "KEY"),
-        "{comparison:#?}"
-    );
+    assert!(comparison.iter().any(|effect| effect.needs_consent() && effect.name == "KEY"), "{comparison:#?}");
 }
 
 #[test]
@@ -265,12 +208,7 @@ fn rollback_that_backs_up_first_has_only_released_steps_in_the_api() {
     let job = job_of(&submit(&mut world, &command).unwrap().0);
 
     let text = serde_json::to_string(world.job(job)).unwrap();
-    assert!(
-        world.job(job).is_safe_update()
-            && text.contains("rollback")
-            && text.contains("\"package\""),
-        "{text}"
-    );
+    assert!(world.job(job).is_safe_update() && text.contains("rollback") && text.contains("\"package\""), "{text}");
     assert_eq!(finish(&mut world, job), JobState::Succeeded);
 }
 
@@ -284,9 +222,7 @@ fn abort_does_not_leave_the_newer_release_on_rewound_data() {
         let release = (id(&world), VersionNumber(number));
         world.behaviours.insert(release, Behaviour::FailsToStart);
     }
-    serve_until(&mut world, |world| {
-        world.rows != before.1 && world.state.wanted_backups().is_empty()
-    });
+    serve_until(&mut world, |world| world.rows != before.1 && world.state.wanted_backups().is_empty());
     serve_until(&mut world, |world| !world.state.wanted_backups().is_empty());
 
     for job in [job, *world.job(job).parts.last().unwrap()] {

@@ -8,8 +8,8 @@ use pacemaker_core::records::settings::Value;
 
 use super::generators::sealed;
 use super::{
-    DEFAULT, application, definition, deploy, edit, manifest, processes, requests, run, submit,
-    world_offering, world_with,
+    DEFAULT, application, definition, deploy, edit, manifest, processes, requests, run, submit, world_offering,
+    world_with,
 };
 use crate::world::World;
 
@@ -17,9 +17,7 @@ const LOGIN: &str = "access: {login: people}";
 
 pub(super) fn risks(comparison: &[Difference]) -> Vec<(Risk, Part, &str)> {
     let risky = comparison.iter().filter(|one| one.needs_consent());
-    risky
-        .map(|one| (one.risk.unwrap(), one.part, one.name.as_str()))
-        .collect()
+    risky.map(|one| (one.risk.unwrap(), one.part, one.name.as_str())).collect()
 }
 
 fn with_volume(name: &str) -> String {
@@ -79,10 +77,7 @@ fn automatic_rollback_does_not_reopen_a_tcp_port() {
         crash_repeatedly(&mut world);
         world.run_for(10_000);
 
-        assert_eq!(
-            application(&world, DEFAULT).current == first,
-            is_rolled_back
-        );
+        assert_eq!(application(&world, DEFAULT).current == first, is_rolled_back);
     }
 }
 
@@ -93,15 +88,9 @@ fn automatic_rollback_keeps_the_login() {
     deploy(&mut world, DEFAULT, &manifest("", LOGIN, ""));
 
     crash_repeatedly(&mut world);
-    world.eventually("it is rolled back", 10_000, |world| {
-        application(world, DEFAULT).current == first
-    });
+    world.eventually("it is rolled back", 10_000, |world| application(world, DEFAULT).current == first);
 
-    assert!(
-        definition(&world, DEFAULT)
-            .types()
-            .any(|one| one.is_public() && one.rules.login)
-    );
+    assert!(definition(&world, DEFAULT).types().any(|one| one.is_public() && one.rules.login));
 }
 
 /// A cluster in which the last release has replaced the secret `TOKEN`.
@@ -121,23 +110,15 @@ fn rollback_revives_a_replaced_secret() {
 
     let comparison = run(&mut world, |world| Ok(requests::rollback(world, DEFAULT)));
 
-    assert_eq!(
-        risks(&comparison),
-        [(Risk::RevivesSecret, Part::Variable, "TOKEN")]
-    );
+    assert_eq!(risks(&comparison), [(Risk::RevivesSecret, Part::Variable, "TOKEN")]);
 }
 
 #[test]
 fn code_only_rollback_keeps_the_new_secret() {
     let mut world = world_with_replaced_secret();
-    let release = application(&world, DEFAULT)
-        .previous_code()
-        .unwrap()
-        .clone();
+    let release = application(&world, DEFAULT).previous_code().unwrap().clone();
 
-    let comparison = run(&mut world, |world| {
-        requests::reuse(world, DEFAULT, &release)
-    });
+    let comparison = run(&mut world, |world| requests::reuse(world, DEFAULT, &release));
 
     let after = definition(&world, DEFAULT);
     assert_eq!(risks(&comparison), []);
@@ -148,16 +129,11 @@ fn code_only_rollback_keeps_the_new_secret() {
 #[test]
 fn dropping_a_service_leaves_its_data_behind() {
     let plain = manifest("", "exclusive: true", "exclusive: true");
-    let mut world = world_with(&format!(
-        "{plain}services: [{{name: uploads, plugin: {FILESYSTEM}}}]"
-    ));
+    let mut world = world_with(&format!("{plain}services: [{{name: uploads, plugin: {FILESYSTEM}}}]"));
 
     let comparison = deploy(&mut world, DEFAULT, &plain);
 
-    assert_eq!(
-        risks(&comparison),
-        [(Risk::LosesData, Part::Service, "uploads")]
-    );
+    assert_eq!(risks(&comparison), [(Risk::LosesData, Part::Service, "uploads")]);
 }
 
 #[test]
@@ -170,10 +146,7 @@ fn a_new_database_leaves_the_data_of_sqlite_behind() {
 
     let (_, comparison) = submit(&mut world, &command).unwrap();
 
-    assert_eq!(
-        risks(&comparison),
-        [(Risk::LosesData, Part::KeptPath, "db.sqlite3")]
-    );
+    assert_eq!(risks(&comparison), [(Risk::LosesData, Part::KeptPath, "db.sqlite3")]);
 }
 
 #[test]
@@ -183,10 +156,7 @@ fn renaming_a_volume_leaves_its_files_behind() {
 
     let comparison = deploy(&mut world, DEFAULT, &with_volume("articles"));
 
-    assert_eq!(
-        risks(&comparison),
-        [(Risk::LosesData, Part::Volume, "pages")]
-    );
+    assert_eq!(risks(&comparison), [(Risk::LosesData, Part::Volume, "pages")]);
 }
 
 #[test]
@@ -196,10 +166,7 @@ fn a_second_instance_endangers_a_volume() {
 
     let comparison = run(&mut world, |world| Ok(requests::scale(world, DEFAULT, 2)));
 
-    assert_eq!(
-        risks(&comparison),
-        [(Risk::LosesData, Part::Quantity, "web")]
-    );
+    assert_eq!(risks(&comparison), [(Risk::LosesData, Part::Quantity, "web")]);
 }
 
 #[test]

@@ -10,8 +10,8 @@ use pacemaker_core::records::definitions::Definition;
 
 use super::generators::domain;
 use super::{
-    DEFAULT, LIVE, begin, definition, deploy, edit, end_order, finish, manifest, processes,
-    requests, run, serve_until, submit, world_with,
+    DEFAULT, LIVE, begin, definition, deploy, edit, end_order, finish, manifest, processes, requests, run, serve_until,
+    submit, world_with,
 };
 use crate::world::{Behaviour, World};
 
@@ -43,11 +43,7 @@ fn assert_resumed(world: &mut World, original: &Definition) {
 
 #[test]
 fn stopped_application_fires_no_crons_until_it_is_started() {
-    let mut world = world_with(&manifest(
-        "",
-        "crons: [{runspec: '* * * * *', uri: /tick}]",
-        "",
-    ));
+    let mut world = world_with(&manifest("", "crons: [{runspec: '* * * * *', uri: /tick}]", ""));
 
     run(&mut world, |world| Ok(requests::stop(world, DEFAULT)));
     world.crons.fired.clear();
@@ -56,9 +52,7 @@ fn stopped_application_fires_no_crons_until_it_is_started() {
     assert_eq!(running(&world, DEFAULT), [0, 0]);
     assert!(world.crons.fired.is_empty());
     run(&mut world, |world| Ok(requests::start(world, DEFAULT)));
-    world.eventually("a cron fires", 61_000, |world| {
-        !world.crons.fired.is_empty()
-    });
+    world.eventually("a cron fires", 61_000, |world| !world.crons.fired.is_empty());
     assert_eq!(running(&world, DEFAULT), [1, 1]);
 }
 
@@ -70,10 +64,7 @@ fn publication_moves_the_domains_and_the_workers() {
     world.run_for(2_000);
 
     assert_eq!(definition(&world, LIVE).domains, original.domains);
-    assert_eq!(
-        definition(&world, DEFAULT).stopped,
-        Some(Stopped::Background)
-    );
+    assert_eq!(definition(&world, DEFAULT).stopped, Some(Stopped::Background));
     assert_eq!(running(&world, DEFAULT), [1, 0]);
     assert_eq!(running(&world, LIVE), [1, 1]);
 }
@@ -112,10 +103,7 @@ fn only_the_platform_runs_one_off_commands_during_a_publication() {
 
     let refusal = world.apply(&by_user).unwrap_err();
 
-    assert!(
-        refusal.message.contains("while it is published"),
-        "{refusal}"
-    );
+    assert!(refusal.message.contains("while it is published"), "{refusal}");
     submit(&mut world, &by_platform).unwrap();
 }
 
@@ -126,22 +114,16 @@ fn publication_does_not_stop_the_original_while_a_one_off_command_runs() {
     let shell = begin(&mut world, &command, Behaviour::Good);
     let end = world.now.after(Span::seconds(3600));
     let heart = world.hearts.values_mut().next().unwrap();
-    heart
-        .builds
-        .insert((shell, false), (end, BuildState::Running));
+    heart.builds.insert((shell, false), (end, BuildState::Running));
 
     let publish = requests::publish(&world, DEFAULT, LIVE).unwrap();
     let job = begin(&mut world, &publish, Behaviour::Good);
-    serve_until(&mut world, |world| {
-        world.job(job).steps.last().unwrap().started.is_some()
-    });
+    serve_until(&mut world, |world| world.job(job).steps.last().unwrap().started.is_some());
     world.run_for(1_000);
 
     assert_eq!(definition(&world, DEFAULT).stopped, None);
     assert_eq!(running(&world, DEFAULT), [1, 1]);
-    world
-        .apply(&Command::AbortJob(AbortJob { job: shell }))
-        .unwrap();
+    world.apply(&Command::AbortJob(AbortJob { job: shell })).unwrap();
     assert_eq!(finish(&mut world, job), JobState::Succeeded);
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use common::api::{
-    Endpoint, applications, backups, crons, definitions, documents, domains, imports, keep,
-    log_drains, notifications, protection, repositories, rules, runs, services, settings, upgrades,
+    Endpoint, applications, backups, crons, definitions, documents, domains, imports, keep, log_drains, notifications,
+    protection, repositories, rules, runs, services, settings, upgrades,
 };
 use common::id::ServiceName;
 use common::manifest::runtime::IMAGE;
@@ -13,9 +13,7 @@ use pacemaker_core::protection::{PointDepth, Policy};
 use pacemaker_core::records::definitions::Definition;
 
 use super::generators::choose;
-use super::points::{
-    id, make_point, points, request, return_to, shop_manifest, used_services, write,
-};
+use super::points::{id, make_point, points, request, return_to, shop_manifest, used_services, write};
 use super::properties::{Attempt, OPERATIONS};
 use super::{DEFAULT, LIVE, add_workspaces, definition, deploy, try_run, world_offering};
 use crate::stories::protection::protect;
@@ -63,46 +61,28 @@ struct Before {
 
 impl Before {
     fn of(world: &World) -> Self {
-        let rows = used_services(world)
-            .into_iter()
-            .map(|service| (service.clone(), rows_of(world, service)));
-        Self {
-            definition: sorted(definition(world, DEFAULT)),
-            rows: rows.collect(),
-        }
+        let rows = used_services(world).into_iter().map(|service| (service.clone(), rows_of(world, service)));
+        Self { definition: sorted(definition(world, DEFAULT)), rows: rows.collect() }
     }
 }
 
 /// Drains and channels are listed by their age, which an undo does not bring back.
 fn sorted(mut definition: Definition) -> Definition {
-    definition
-        .drains
-        .sort_by_key(|(receiver, _)| receiver.clone());
-    definition
-        .channels
-        .sort_by_key(|channel| channel.receiver.clone());
+    definition.drains.sort_by_key(|(receiver, _)| receiver.clone());
+    definition.channels.sort_by_key(|channel| channel.receiver.clone());
     definition
 }
 
 fn rows_of(world: &World, service: ServiceName) -> Vec<u64> {
-    world
-        .rows
-        .get(&(id(world), service))
-        .cloned()
-        .unwrap_or_default()
+    world.rows.get(&(id(world), service)).cloned().unwrap_or_default()
 }
 
 #[test]
 fn every_endpoint_that_makes_points_has_an_operation() {
-    let listed = Policy::listed().filter(|(policy, _)| {
-        matches!(policy, Policy::Writes | Policy::Defines | Policy::Compared)
-    });
+    let listed =
+        Policy::listed().filter(|(policy, _)| matches!(policy, Policy::Writes | Policy::Defines | Policy::Compared));
 
-    let covered: BTreeSet<EndpointKey> = COVERAGE
-        .iter()
-        .flat_map(|(_, endpoints)| *endpoints)
-        .copied()
-        .collect();
+    let covered: BTreeSet<EndpointKey> = COVERAGE.iter().flat_map(|(_, endpoints)| *endpoints).copied().collect();
 
     assert_eq!(covered, listed.map(|(_, endpoint)| endpoint).collect());
 }
@@ -120,11 +100,7 @@ fn undo_brings_back_the_definition_and_the_data_from_before_any_operation() {
         let (application, mut history) = (id(&world), BTreeMap::new());
         protect(&mut world, application);
         for in_order in COVERAGE {
-            let (name, _) = if seed == 0 {
-                *in_order
-            } else {
-                choose(&mut world.random, COVERAGE)
-            };
+            let (name, _) = if seed == 0 { *in_order } else { choose(&mut world.random, COVERAGE) };
             println!("seed {seed}: {name}");
             match step(&mut world, &mut history, name) {
                 Ok(()) => accepted.extend([name]),
@@ -140,11 +116,7 @@ fn undo_brings_back_the_definition_and_the_data_from_before_any_operation() {
 }
 
 /// Lets a visitor write, carries out an operation, and notes what its point must bring back.
-fn step(
-    world: &mut World,
-    history: &mut BTreeMap<u64, Before>,
-    name: &str,
-) -> Result<(), Rejection> {
+fn step(world: &mut World, history: &mut BTreeMap<u64, Before>, name: &str) -> Result<(), Rejection> {
     write(world);
     let (before, count) = (Before::of(world), points(world).len());
     let result = match name {
@@ -157,11 +129,7 @@ fn step(
         history.insert(point.number, before);
     } else {
         let after = Before::of(world);
-        assert_eq!(
-            (after.definition, after.rows),
-            (before.definition, before.rows),
-            "{name} has made no point"
-        );
+        assert_eq!((after.definition, after.rows), (before.definition, before.rows), "{name} has made no point");
     }
     result
 }
@@ -179,13 +147,7 @@ fn attempt(name: &str) -> Attempt {
             let application = id(world);
             try_run(world, &Command::Restart(Restart { application })).map(drop)
         },
-        _ => {
-            OPERATIONS
-                .iter()
-                .find(|(other, _)| *other == name)
-                .unwrap()
-                .1
-        }
+        _ => OPERATIONS.iter().find(|(other, _)| *other == name).unwrap().1,
     }
 }
 

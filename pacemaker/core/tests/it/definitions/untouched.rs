@@ -5,10 +5,7 @@ use pacemaker_core::command::{Command, Restart};
 use pacemaker_core::records::definitions::Definition;
 use pacemaker_core::records::settings::Value;
 
-use super::{
-    DEFAULT, application, begin, edit, finish, manifest, processes, requests, run, type_name,
-    world_with,
-};
+use super::{DEFAULT, application, begin, edit, finish, manifest, processes, requests, run, type_name, world_with};
 use crate::world::{Behaviour, World};
 
 fn worlds() -> [World; 2] {
@@ -17,9 +14,7 @@ fn worlds() -> [World; 2] {
 
 fn new_command(of: &'static str) -> impl FnOnce(&mut Definition) {
     move |wanted| {
-        wanted
-            .set(&type_name(of), "command", Some("other"))
-            .unwrap();
+        wanted.set(&type_name(of), "command", Some("other")).unwrap();
     }
 }
 
@@ -43,9 +38,7 @@ fn an_override_and_its_rollback_replace_only_their_type() {
     for mut world in worlds() {
         for of in ["web", "worker"] {
             let set = replaced_by(&mut world, |world| edit(world, new_command(of)));
-            let undone = replaced_by(&mut world, |world| {
-                run(world, |world| Ok(requests::rollback(world, DEFAULT)))
-            });
+            let undone = replaced_by(&mut world, |world| run(world, |world| Ok(requests::rollback(world, DEFAULT))));
 
             assert_eq!(set, [of]);
             assert_eq!(undone, [of]);
@@ -58,9 +51,7 @@ fn a_variable_replaces_its_type_even_if_the_release_also_changes_another() {
     for mut world in worlds() {
         let change = |wanted: &mut Definition| {
             new_command("worker")(wanted);
-            wanted
-                .variables
-                .insert("web/LEVEL".to_owned(), Value::Plain("1".to_owned()));
+            wanted.variables.insert("web/LEVEL".to_owned(), Value::Plain("1".to_owned()));
         };
 
         let replaced = replaced_by(&mut world, |world| edit(world, change));
@@ -87,9 +78,7 @@ fn a_failed_release_leaves_untouched_types_running() {
 fn a_restart_also_replaces_instances_that_were_taken_over() {
     for mut world in worlds() {
         edit(&mut world, new_command("worker"));
-        let restart = Command::Restart(Restart {
-            application: application(&world, DEFAULT).id,
-        });
+        let restart = Command::Restart(Restart { application: application(&world, DEFAULT).id });
 
         let replaced = replaced_by(&mut world, |world| run(world, |_| Ok(restart)));
 

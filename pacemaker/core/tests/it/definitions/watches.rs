@@ -28,9 +28,7 @@ fn watched_world() -> (World, ReleaseWatch) {
 #[test]
 fn restart_is_not_compared_and_keeps_the_watch() {
     let (mut world, before) = watched_world();
-    let restart = Command::Restart(Restart {
-        application: application(&world, DEFAULT).id,
-    });
+    let restart = Command::Restart(Restart { application: application(&world, DEFAULT).id });
 
     let is_compared = switch(&mut world, restart);
 

@@ -318,10 +318,7 @@ fn check_routes(state: &State) {
     for (name, route) in state.routes().routes {
         for backend in &route.backends {
             let instance = &state.instances()[&backend.instance];
-            assert!(
-                instance.assigned && instance.goal == InstanceGoal::Running,
-                "{name}"
-            );
+            assert!(instance.assigned && instance.goal == InstanceGoal::Running, "{name}");
             assert_eq!(instance.seen.port, Some(backend.address.port()), "{name}");
             assert_eq!(instance.application, route.application, "{name}");
             let others_run = route.backends.iter().any(|other| {
@@ -347,13 +344,8 @@ fn check_routes(state: &State) {
 fn check_exclusive_starts(before: &State, after: &State, command: &Command) {
     for instance in after.instances().values() {
         let version = &after.applications()[&instance.application].versions[&instance.version];
-        let is_exclusive = version
-            .instance_type(&instance.instance_type)
-            .is_some_and(|spec| spec.exclusive);
-        let ran = before
-            .instances()
-            .get(&instance.id)
-            .is_some_and(|earlier| earlier.wants_process());
+        let is_exclusive = version.instance_type(&instance.instance_type).is_some_and(|spec| spec.exclusive);
+        let ran = before.instances().get(&instance.id).is_some_and(|earlier| earlier.wants_process());
         if !is_exclusive || !instance.wants_process() || ran {
             continue;
         }
@@ -370,10 +362,7 @@ fn check_exclusive_starts(before: &State, after: &State, command: &Command) {
     let mut runners: BTreeMap<ApplicationId, BTreeSet<VersionNumber>> = BTreeMap::new();
     for instance in after.instances().values() {
         if instance.instance_type.as_str() == "single" && instance.wants_process() {
-            runners
-                .entry(instance.application)
-                .or_default()
-                .insert(instance.version);
+            runners.entry(instance.application).or_default().insert(instance.version);
         }
     }
     assert!(runners.values().all(|versions| versions.len() <= 1));
@@ -390,18 +379,12 @@ fn check_generations(before: &State, after: &State, index: Generation, command: 
     );
     for node in after.nodes() {
         let content = |state: &State, node: NodeId| {
-            state.assignment(node, 1).map(|assignment| Assignment {
-                generation: Generation(0),
-                ..assignment
-            })
+            state.assignment(node, 1).map(|assignment| Assignment { generation: Generation(0), ..assignment })
         };
         let earlier = before.assignment_generation(node.id).unwrap_or(index);
         assert_eq!(
             after.assignment_generation(node.id),
-            Some(expected(
-                content(before, node.id) != content(after, node.id),
-                earlier
-            )),
+            Some(expected(content(before, node.id) != content(after, node.id), earlier)),
             "assignment of node {} after {command:?}",
             node.id
         );
@@ -411,10 +394,7 @@ fn check_generations(before: &State, after: &State, index: Generation, command: 
         let earlier = before.job_generation(job.id).unwrap_or(index);
         assert_eq!(
             after.job_generation(job.id),
-            Some(expected(
-                content(before, job.id) != content(after, job.id),
-                earlier
-            )),
+            Some(expected(content(before, job.id) != content(after, job.id), earlier)),
             "job {} after {command:?}",
             job.id
         );

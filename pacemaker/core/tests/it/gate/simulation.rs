@@ -18,8 +18,8 @@ use common::protocol::ProtocolVersion;
 use common::routing_table::Backend;
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
-    AbortJob, Command, DeleteApplication, DeregisterVersion, DrainNode, PromoteVersion, Restart,
-    Rollback, Scale, StartVersion, StopVersion, UndrainNode,
+    AbortJob, Command, DeleteApplication, DeregisterVersion, DrainNode, PromoteVersion, Restart, Rollback, Scale,
+    StartVersion, StopVersion, UndrainNode,
 };
 use pacemaker_core::records::applications::{VersionGoal, VersionTarget};
 use pacemaker_core::records::instances::Exposure;
@@ -27,9 +27,7 @@ use pacemaker_core::{State, plan};
 use testing::rounds;
 
 use crate::crons::world::cron;
-use crate::generators::{
-    exclusive_type, instance_type, standalone_type, version_spec, with_hostname, with_prepare,
-};
+use crate::generators::{exclusive_type, instance_type, standalone_type, version_spec, with_hostname, with_prepare};
 use crate::random::Random;
 use crate::world::{Behaviour, SETTINGS, World};
 
@@ -104,38 +102,22 @@ pub(crate) struct Simulation {
 
 /// Slots of every minute, of each way to overlap.
 fn with_crons(spec: InstanceTypeSpec) -> InstanceTypeSpec {
-    let crons = [
-        ("allow", Overlap::Allow),
-        ("forbid", Overlap::Forbid),
-        ("replace", Overlap::Replace),
-    ];
+    let crons = [("allow", Overlap::Allow), ("forbid", Overlap::Forbid), ("replace", Overlap::Replace)];
     let crons = crons.map(|(name, overlap)| CronSpec {
         overlap,
         retries: 2,
         timeout: Span::seconds(2),
         ..cron(name, "* * * * *")
     });
-    InstanceTypeSpec {
-        crons: crons.into(),
-        ..spec
-    }
+    InstanceTypeSpec { crons: crons.into(), ..spec }
 }
 
 fn specs() -> Vec<VersionSpec> {
     vec![
-        version_spec(
-            "alpha",
-            vec![
-                with_crons(instance_type("web", 2)),
-                exclusive_type("single", 1),
-            ],
-        ),
+        version_spec("alpha", vec![with_crons(instance_type("web", 2)), exclusive_type("single", 1)]),
         with_prepare(version_spec(
             "beta",
-            vec![
-                with_hostname(instance_type("web", 1), "beta.example.com"),
-                standalone_type("work", 1),
-            ],
+            vec![with_hostname(instance_type("web", 1), "beta.example.com"), standalone_type("work", 1)],
         )),
         version_spec("gamma", vec![instance_type("web", 3)]),
     ]
@@ -147,9 +129,7 @@ impl Simulation {
         let nodes = random.between(1, 4);
         let mut world = World::with_first_protocol(seed, nodes);
         // Not by the world's chance, whose course remembered seeds stand for.
-        let upgraded = world
-            .now
-            .after(Span(seed.wrapping_mul(997) % (2 * FAULT_PHASE_MS)));
+        let upgraded = world.now.after(Span(seed.wrapping_mul(997) % (2 * FAULT_PHASE_MS)));
         let route_outage = (has_faults && seed % 5 == 3).then(|| {
             let length = seed.wrapping_mul(1_009) % FAULT_PHASE_MS;
             (world.now.after(Span(FAULT_PHASE_MS / 4)), Span(length))
@@ -161,14 +141,7 @@ impl Simulation {
             world.duplicates = 10;
             world.stale_plans = 10;
         }
-        Self {
-            world,
-            has_faults,
-            repairs: Vec::new(),
-            route_outage,
-            upgraded,
-            full_counts: BTreeMap::new(),
-        }
+        Self { world, has_faults, repairs: Vec::new(), route_outage, upgraded, full_counts: BTreeMap::new() }
     }
 
     pub(crate) fn run_fault_phase(&mut self) {
@@ -182,9 +155,7 @@ impl Simulation {
             }
             self.repair_what_is_due();
             self.block_routers();
-            if self.world.now >= self.upgraded
-                && self.world.state.protocol() < ProtocolVersion::CURRENT
-            {
+            if self.world.now >= self.upgraded && self.world.state.protocol() < ProtocolVersion::CURRENT {
                 self.world.adopt_protocol();
             }
             self.step();
@@ -201,8 +172,7 @@ impl Simulation {
 
     /// A user does something, sensible or not.
     fn use_cluster(&mut self) {
-        let applications: Vec<ApplicationId> =
-            self.world.state.applications().keys().copied().collect();
+        let applications: Vec<ApplicationId> = self.world.state.applications().keys().copied().collect();
         let random = &mut self.world.random;
         let choice = random.below(12);
         let Some(application) = random.pick(&applications).copied() else {
@@ -210,20 +180,14 @@ impl Simulation {
             return;
         };
         let version = VersionNumber(random.between(1, 5));
-        let target = VersionTarget {
-            application,
-            version,
-        };
+        let target = VersionTarget { application, version };
         let command = match choice {
             0..=3 => {
                 self.deploy();
                 return;
             }
             4 => random
-                .pick(&[
-                    Command::Rollback(Rollback { application }),
-                    Command::Restart(Restart { application }),
-                ])
+                .pick(&[Command::Rollback(Rollback { application }), Command::Restart(Restart { application })])
                 .unwrap()
                 .clone(),
             5 => Command::PromoteVersion(PromoteVersion(target)),
@@ -246,10 +210,7 @@ impl Simulation {
                 let nodes: Vec<NodeId> = self.world.hearts.keys().copied().collect();
                 let node = *random.pick(&nodes).unwrap();
                 random
-                    .pick(&[
-                        Command::DrainNode(DrainNode { node }),
-                        Command::UndrainNode(UndrainNode { node }),
-                    ])
+                    .pick(&[Command::DrainNode(DrainNode { node }), Command::UndrainNode(UndrainNode { node })])
                     .unwrap()
                     .clone()
             }
@@ -288,10 +249,7 @@ impl Simulation {
     fn try_command(&mut self, command: &Command) {
         let before = self.world.state.clone();
         if self.world.apply(command).is_err() {
-            assert!(
-                before == self.world.state,
-                "refused and changed: {command:?}"
-            );
+            assert!(before == self.world.state, "refused and changed: {command:?}");
         }
     }
 
@@ -368,9 +326,8 @@ impl Simulation {
 
     fn repair_what_is_due(&mut self) {
         let now = self.world.now;
-        let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.repairs)
-            .into_iter()
-            .partition(|(due, _)| *due <= now);
+        let (due, later): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.repairs).into_iter().partition(|(due, _)| *due <= now);
         self.repairs = later;
         for (_, repair) in due {
             self.repair(repair);
@@ -406,19 +363,11 @@ impl Simulation {
     /// A process of an exclusive type is never alive twice, in two versions or on two nodes.
     fn check_exclusive(&self) {
         let mut alive: BTreeMap<(ApplicationId, &str), Vec<VersionNumber>> = BTreeMap::new();
-        for process in self
-            .world
-            .hearts
-            .values()
-            .flat_map(|heart| heart.processes.values())
-        {
+        for process in self.world.hearts.values().flat_map(|heart| heart.processes.values()) {
             if process.is_alive && process.assigned.exclusive {
                 let subject = &process.assigned.subject;
                 let name = process.assigned.instance_type.as_str();
-                alive
-                    .entry((subject.application_id, name))
-                    .or_default()
-                    .push(subject.version);
+                alive.entry((subject.application_id, name)).or_default().push(subject.version);
             }
         }
         for (key, versions) in alive {
@@ -493,8 +442,7 @@ impl Simulation {
         }
         // At rest nothing happens any more, for longer than any wait.
         let state = self.world.state.clone();
-        self.world
-            .run_for(SETTINGS.watch_window.0 + SETTINGS.drain_limit.0);
+        self.world.run_for(SETTINGS.watch_window.0 + SETTINGS.drain_limit.0);
         assert!(state == self.world.state, "at rest and still changing");
     }
 }
@@ -523,9 +471,7 @@ fn unsettled_reason(world: &World) -> Option<String> {
             return Some(format!("application {} holds requests", application.id));
         }
     }
-    unmet_goal(state)
-        .or_else(|| heart_mismatch(world))
-        .or_else(|| router_mismatch(world))
+    unmet_goal(state).or_else(|| heart_mismatch(world)).or_else(|| router_mismatch(world))
 }
 
 /// Where a version does not have what it wants.
@@ -537,9 +483,7 @@ fn unmet_goal(state: &State) -> Option<String> {
                 let goal = match version.goal {
                     VersionGoal::Absent => None,
                     VersionGoal::Registered => Some(InstanceGoal::Registered),
-                    VersionGoal::Running if spec.exclusive && !is_owner => {
-                        Some(InstanceGoal::Registered)
-                    }
+                    VersionGoal::Running if spec.exclusive && !is_owner => Some(InstanceGoal::Registered),
                     VersionGoal::Running => Some(InstanceGoal::Running),
                 };
                 let wanted = goal.map_or(0, |_| version.quantity(&spec.name) as usize);
@@ -554,20 +498,15 @@ fn unmet_goal(state: &State) -> Option<String> {
                         Some(instance.goal) == goal
                             && match instance.goal {
                                 InstanceGoal::Running => {
-                                    instance.seen.state == InstanceState::Running
-                                        && instance.exposure == Exposure::In
+                                    instance.seen.state == InstanceState::Running && instance.exposure == Exposure::In
                                 }
-                                InstanceGoal::Registered => matches!(
-                                    instance.seen.state,
-                                    InstanceState::Registered | InstanceState::Stopped
-                                ),
+                                InstanceGoal::Registered => {
+                                    matches!(instance.seen.state, InstanceState::Registered | InstanceState::Stopped)
+                                }
                             }
                     });
                 if !is_met {
-                    return Some(format!(
-                        "{} of release {} wants {wanted} of {goal:?}",
-                        spec.name, version.number
-                    ));
+                    return Some(format!("{} of release {} wants {wanted} of {goal:?}", spec.name, version.number));
                 }
             }
         }
@@ -577,21 +516,12 @@ fn unmet_goal(state: &State) -> Option<String> {
 
 /// Where a heart has other instances than the state.
 fn heart_mismatch(world: &World) -> Option<String> {
-    let known: BTreeMap<InstanceId, (NodeId, InstanceState)> = world
-        .state
-        .instances()
-        .values()
-        .map(|instance| (instance.id, (instance.node, instance.seen.state)))
-        .collect();
+    let known: BTreeMap<InstanceId, (NodeId, InstanceState)> =
+        world.state.instances().values().map(|instance| (instance.id, (instance.node, instance.seen.state))).collect();
     let actual: BTreeMap<InstanceId, (NodeId, InstanceState)> = world
         .hearts
         .iter()
-        .flat_map(|(node, heart)| {
-            heart
-                .processes
-                .iter()
-                .map(|(id, process)| (*id, (*node, process.state)))
-        })
+        .flat_map(|(node, heart)| heart.processes.iter().map(|(id, process)| (*id, (*node, process.state))))
         .collect();
     (known != actual).then(|| format!("the state has {known:?}, hearts have {actual:?}"))
 }

@@ -31,15 +31,11 @@ struct Entry {
 
 impl Entry {
     fn parse(line: &str) -> Self {
-        let [index, time, command, outcome, digest] = line.split(' ').collect::<Vec<_>>()[..]
-        else {
+        let [index, time, command, outcome, digest] = line.split(' ').collect::<Vec<_>>()[..] else {
             panic!("an entry has five fields: {line}");
         };
         Self {
-            context: ApplyContext {
-                index: Generation(index.parse().unwrap()),
-                now: Timestamp(time.parse().unwrap()),
-            },
+            context: ApplyContext { index: Generation(index.parse().unwrap()), now: Timestamp(time.parse().unwrap()) },
             encoded: data_encoding::HEXLOWER.decode(command.as_bytes()).unwrap(),
             is_accepted: outcome == "accepted",
             digest: digest.to_owned(),
@@ -53,20 +49,14 @@ impl Entry {
 
 #[expect(clippy::disallowed_methods, reason = "the logs are files")]
 fn stories(protocol: u32) -> Vec<Story> {
-    let path = format!(
-        "{}/tests/it/golden/protocol-{protocol}.log.zst",
-        env!("CARGO_MANIFEST_DIR")
-    );
+    let path = format!("{}/tests/it/golden/protocol-{protocol}.log.zst", env!("CARGO_MANIFEST_DIR"));
     let compressed = std::fs::read(path).unwrap();
     let text = String::from_utf8(zstd::decode_all(compressed.as_slice()).unwrap()).unwrap();
 
     let mut stories: Vec<Story> = Vec::new();
     for line in text.lines() {
         match line.strip_prefix("story ") {
-            Some(name) => stories.push(Story {
-                name: name.to_owned(),
-                entries: Vec::new(),
-            }),
+            Some(name) => stories.push(Story { name: name.to_owned(), entries: Vec::new() }),
             None => stories.last_mut().unwrap().entries.push(Entry::parse(line)),
         }
     }
@@ -106,16 +96,9 @@ fn names(command: &Command) -> Vec<String> {
 
 /// The names of all commands that today's program can read. Serde lists them when it meets an unknown one.
 fn all_names() -> BTreeSet<String> {
-    let error = serde_json::from_str::<Command>(r#"{"?": null}"#)
-        .unwrap_err()
-        .to_string();
+    let error = serde_json::from_str::<Command>(r#"{"?": null}"#).unwrap_err().to_string();
     let (_, expected) = error.split_once("expected one of").unwrap();
-    expected
-        .split('`')
-        .skip(1)
-        .step_by(2)
-        .map(str::to_owned)
-        .collect()
+    expected.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
 #[test]
@@ -133,34 +116,21 @@ mod gate {
     fn every_command_is_in_the_log_of_its_first_protocol_and_of_all_later_ones() {
         let mut earlier = BTreeSet::new();
         for protocol in 1..=LAST_CLOSED {
-            let entries = stories(protocol)
-                .into_iter()
-                .flat_map(|story| story.entries);
-            let (accepted, refused): (Vec<Entry>, Vec<Entry>) =
-                entries.partition(|entry| entry.is_accepted);
-            let [accepted, refused] = [accepted, refused].map(|entries| {
-                BTreeSet::from_iter(entries.iter().flat_map(|entry| names(&entry.command())))
-            });
+            let entries = stories(protocol).into_iter().flat_map(|story| story.entries);
+            let (accepted, refused): (Vec<Entry>, Vec<Entry>) = entries.partition(|entry| entry.is_accepted);
+            let [accepted, refused] = [accepted, refused]
+                .map(|entries| BTreeSet::from_iter(entries.iter().flat_map(|entry| names(&entry.command()))));
 
             let missing = Vec::from_iter(earlier.difference(&accepted));
-            assert!(
-                missing.is_empty(),
-                "the log of protocol {protocol} lacks {missing:?}"
-            );
-            assert_eq!(
-                refused, accepted,
-                "each command of protocol {protocol} is both refused and accepted"
-            );
+            assert!(missing.is_empty(), "the log of protocol {protocol} lacks {missing:?}");
+            assert_eq!(refused, accepted, "each command of protocol {protocol} is both refused and accepted");
             earlier = accepted;
         }
 
         earlier.extend(NEW_COMMANDS.map(str::to_owned));
         let all = all_names();
         let missing = Vec::from_iter(all.difference(&earlier));
-        assert!(
-            all.len() > 100 && missing.is_empty(),
-            "no golden log has {missing:?}"
-        );
+        assert!(all.len() > 100 && missing.is_empty(), "no golden log has {missing:?}");
     }
 
     #[test]

@@ -3,9 +3,7 @@
 use common::api::protection::ApprovalView;
 use common::digest::Digest;
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{
-    AskApproval, Command, DecideApproval, Outcome, Rejection, UseApproval,
-};
+use pacemaker_core::command::{AskApproval, Command, DecideApproval, Outcome, Rejection, UseApproval};
 use pacemaker_core::records::protection::ApprovalRequest;
 use pacemaker_core::records::users::Scope;
 
@@ -16,10 +14,7 @@ use super::users::{invite, invited, log_in, password};
 use crate::world::World;
 
 fn repetition() -> UseApproval {
-    UseApproval {
-        fingerprint: Digest::of(b"delete"),
-        key: "key".to_owned(),
-    }
+    UseApproval { fingerprint: Digest::of(b"delete"), key: "key".to_owned() }
 }
 
 /// A cluster with the approver `laura`, in which one request waits.
@@ -45,20 +40,12 @@ fn waiting(seed: u64) -> World {
             approved_by: None,
         },
     });
-    world
-        .apply(&Command::AskApproval(AskApproval { request }))
-        .unwrap();
+    world.apply(&Command::AskApproval(AskApproval { request })).unwrap();
     world
 }
 
 fn approve(world: &mut World, user: &str) -> Result<Outcome, Rejection> {
-    let number = world
-        .state
-        .open_requests(world.now)
-        .next()
-        .unwrap()
-        .view
-        .number;
+    let number = world.state.open_requests(world.now).next().unwrap().view.number;
     let Command::LogIn(login) = log_in(user, "approval", password("hash"), None) else {
         panic!("this is not a login");
     };
@@ -73,19 +60,14 @@ fn channels_are_told_about_a_request() {
 
     record_alerts(&mut world);
 
-    assert_eq!(
-        titles(&world, channel),
-        ["agent wants to delete the application"]
-    );
+    assert_eq!(titles(&world, channel), ["agent wants to delete the application"]);
 }
 
 #[test]
 fn correct_password_of_another_user_approves_nothing() {
     let mut world = waiting(332);
     world.apply(&invite("omar", None)).unwrap();
-    world
-        .apply(&log_in("omar", "first", invited("omar"), Some("hash")))
-        .unwrap();
+    world.apply(&log_in("omar", "first", invited("omar"), Some("hash"))).unwrap();
 
     let refusal = approve(&mut world, "omar").unwrap_err();
 
@@ -98,11 +80,7 @@ fn correct_password_of_another_user_approves_nothing() {
 fn proposed_approver_is_known_whatever_the_details_say() {
     let world = waiting(334);
 
-    let is_proposed = |name: &str| {
-        world
-            .state
-            .is_proposed_approver(&name.parse().unwrap(), world.now)
-    };
+    let is_proposed = |name: &str| world.state.is_proposed_approver(&name.parse().unwrap(), world.now);
 
     assert!(is_proposed("ines") && !is_proposed("omar"));
 }
@@ -113,10 +91,6 @@ fn approval_expires_after_an_hour() {
 
     approve(&mut world, "laura").unwrap();
 
-    let is_valid_after = |seconds| {
-        world
-            .state
-            .is_approved(&repetition(), world.now.after(Span::seconds(seconds)))
-    };
+    let is_valid_after = |seconds| world.state.is_approved(&repetition(), world.now.after(Span::seconds(seconds)));
     assert!(is_valid_after(3_500) && !is_valid_after(3_700));
 }

@@ -4,9 +4,7 @@ use common::api::recovery::ArchiveView;
 use common::digest::Digest;
 use common::manifest::service::POSTGRES;
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{
-    Command, OrderRecovery, RecordArchive, RecordRecovery, RejectionCode,
-};
+use pacemaker_core::command::{Command, OrderRecovery, RecordArchive, RecordRecovery, RejectionCode};
 use pacemaker_core::data::{ArchiveEvent, ArchiveGoal, BackupTask};
 use pacemaker_core::limits::{ARCHIVE_FILES_MAX, RECOVERY_WINDOW};
 use pacemaker_core::records::backups::archives::{Archive, Chain, LogHead};
@@ -34,37 +32,20 @@ fn view(world: &World) -> ArchiveView {
 }
 
 fn record_event(world: &mut World, event: ArchiveEvent) {
-    let command = Command::RecordArchive(RecordArchive {
-        application: SHOP,
-        service: name(),
-        event: Box::new(event),
-    });
+    let command = Command::RecordArchive(RecordArchive { application: SHOP, service: name(), event: Box::new(event) });
     world.apply(&command).unwrap();
 }
 
 /// A stored file that reaches the present, and the head after it.
 fn file(world: &mut World, content: &str) -> (Backup, LogHead) {
     let content = world.upload(&format!("{content} {}", world.now));
-    let head = LogHead {
-        lineage: "1/1".to_owned(),
-        position: world.now.0,
-        tail: Digest::of(b""),
-        transactions: 0,
-    };
-    (
-        Backup::new(world.now, content, BackupLocation::Pacemakers),
-        head,
-    )
+    let head = LogHead { lineage: "1/1".to_owned(), position: world.now.0, tail: Digest::of(b""), transactions: 0 };
+    (Backup::new(world.now, content, BackupLocation::Pacemakers), head)
 }
 
 pub(super) fn base(world: &mut World) {
     let (base, head) = file(world, "base");
-    let chain = Chain {
-        major: 15,
-        database: "shop".to_owned(),
-        files: vec![base],
-        unmerged: 0,
-    };
+    let chain = Chain { major: 15, database: "shop".to_owned(), files: vec![base], unmerged: 0 };
     record_event(world, ArchiveEvent::Base { chain, head });
 }
 
@@ -89,11 +70,7 @@ fn round(world: &mut World, after: Span) {
 }
 
 fn recovery(to: Timestamp) -> OrderRecovery {
-    OrderRecovery {
-        application: SHOP,
-        service: name(),
-        to,
-    }
+    OrderRecovery { application: SHOP, service: name(), to }
 }
 
 #[test]
@@ -158,13 +135,8 @@ fn point_in_time_recovery_works_after_the_machine_is_lost() {
     base(&mut world);
     let wanted = recovery(world.now);
 
-    world
-        .apply(&Command::OrderRecovery(wanted.clone()))
-        .unwrap();
-    let record = RecordRecovery {
-        order: wanted,
-        outcome: Ok(Box::new(file(&mut world, "dump").0)),
-    };
+    world.apply(&Command::OrderRecovery(wanted.clone())).unwrap();
+    let record = RecordRecovery { order: wanted, outcome: Ok(Box::new(file(&mut world, "dump").0)) };
     world.apply(&Command::RecordRecovery(record)).unwrap();
     let number = view(&world).recovery.unwrap().backup;
     order_task(&mut world, BackupTask::Restore(number));
@@ -198,29 +170,15 @@ fn lost_data_is_restored_from_the_archive_if_it_is_newer_than_the_backup() {
     let source_with = |world: &mut World, chains: &[Chain]| {
         record_event(world, ArchiveEvent::Found(chains.to_vec()));
         order_task(world, BackupTask::Restore(None));
-        let source = world
-            .state
-            .wanted_backups()
-            .remove(0)
-            .order
-            .source()
-            .cloned()
-            .unwrap();
+        let source = world.state.wanted_backups().remove(0).order.source().cloned().unwrap();
         super::lost_data::record_outcome(world, Err("only a look".to_owned()));
         (source.place, source.at)
     };
-    assert_eq!(
-        source_with(&mut world, &[]),
-        (BackupLocation::Archive, chains[0].until())
-    );
+    assert_eq!(source_with(&mut world, &[]), (BackupLocation::Archive, chains[0].until()));
 
     chains[0].files[0].at = world.now.after(MINUTE);
 
-    assert_eq!(
-        source_with(&mut world, &chains).1,
-        chains[0].until(),
-        "the index knows more"
-    );
+    assert_eq!(source_with(&mut world, &chains).1, chains[0].until(), "the index knows more");
 }
 
 #[test]

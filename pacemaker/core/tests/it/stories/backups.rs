@@ -7,8 +7,8 @@ use common::id::{ApplicationId, ApplicationName, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AdoptProtocol, Command, CommitPackage, DeleteBackup, OrderBackup, Outcome, PlanBackups,
-    RecordBackup, RecordCleanup, Rejection, RejectionCode,
+    AdoptProtocol, Command, CommitPackage, DeleteBackup, OrderBackup, Outcome, PlanBackups, RecordBackup,
+    RecordCleanup, Rejection, RejectionCode,
 };
 use pacemaker_core::data::BackupTask;
 use pacemaker_core::services::CleanupKind;
@@ -36,42 +36,22 @@ pub(super) fn service() -> ServiceName {
 
 /// Orders something; a person, or a plan when there is none.
 pub(super) fn order_task(world: &mut World, task: BackupTask, by: Option<&str>) -> u64 {
-    let command = Command::OrderBackup(OrderBackup {
-        application: ApplicationId(1),
-        service: service(),
-        task,
-        of: None,
-    });
+    let command =
+        Command::OrderBackup(OrderBackup { application: ApplicationId(1), service: service(), task, of: None });
     apply_as(world, command, by).unwrap();
     world.state.wanted_backups()[0].order.order
 }
 
-pub(super) fn apply_as(
-    world: &mut World,
-    command: Command,
-    by: Option<&str>,
-) -> Result<Outcome, Rejection> {
+pub(super) fn apply_as(world: &mut World, command: Command, by: Option<&str>) -> Result<Outcome, Rejection> {
     let key = format!("{}", world.state.applied());
-    let author = |name: &str| Author {
-        name: name.to_owned(),
-        address: None,
-    };
+    let author = |name: &str| Author { name: name.to_owned(), address: None };
     world.apply(&command.with_key(key).with_author(by.map(author)))
 }
 
-pub(super) fn record_outcome(
-    world: &mut World,
-    order: u64,
-    outcome: Result<Option<BackupLocation>, String>,
-) {
-    let content = PackageReference {
-        digest: Digest::of(b"content"),
-        size: 7,
-    };
+pub(super) fn record_outcome(world: &mut World, order: u64, outcome: Result<Option<BackupLocation>, String>) {
+    let content = PackageReference { digest: Digest::of(b"content"), size: 7 };
     let package = content.clone();
-    world
-        .apply(&Command::CommitPackage(CommitPackage { package }))
-        .unwrap();
+    world.apply(&Command::CommitPackage(CommitPackage { package })).unwrap();
     let outcome = outcome.map(|location| location.map(|location| (content, location)));
     let command = Command::RecordBackup(RecordBackup {
         reading: None,
@@ -93,10 +73,7 @@ pub(super) fn back_up(world: &mut World, by: Option<&str>) {
 /// Restores a backup, and keeps the replaced data beside the live data.
 pub(super) fn restore(world: &mut World, number: Option<u64>) -> u64 {
     let order = order_task(world, BackupTask::Restore(number), Some("laura"));
-    let location = BackupLocation::Beside {
-        order,
-        is_part: false,
-    };
+    let location = BackupLocation::Beside { order, is_part: false };
     record_outcome(world, order, Ok(Some(location)));
     order
 }
@@ -139,9 +116,7 @@ fn replaced_data_is_kept_for_a_week_and_deleted_after_that_is_recorded() {
     let later = world.now.after(WEEK);
     let expired = world.state.expired_backups(later);
     assert_eq!(expired.len(), 2);
-    world
-        .apply(&Command::DeleteBackup(expired[0].clone()))
-        .unwrap();
+    world.apply(&Command::DeleteBackup(expired[0].clone())).unwrap();
 
     assert_eq!(numbers(&world), [1, 3]);
     let discarded = world.state.discarded_data();
@@ -165,11 +140,7 @@ fn replaced_data_can_be_restored_once_and_is_live_afterwards() {
     assert_eq!(backups.unwrap().kept[1].number, 2);
 
     let order = order_task(&mut world, BackupTask::Restore(Some(2)), Some("laura"));
-    let delete = Command::DeleteBackup(DeleteBackup {
-        application: ApplicationId(1),
-        service: service(),
-        number: 2,
-    });
+    let delete = Command::DeleteBackup(DeleteBackup { application: ApplicationId(1), service: service(), number: 2 });
     assert_eq!(world.apply(&delete).unwrap_err().code, RejectionCode::Busy);
     record_outcome(&mut world, order, Err("the server is away".to_owned()));
     assert_eq!(numbers(&world), [1, 2], "a failure changes nothing");
@@ -194,9 +165,7 @@ fn restore_without_a_number_takes_the_last_backup_and_not_replaced_data() {
 fn restore_keeps_no_replaced_data_under_an_older_protocol_version() {
     let mut world = World::with_first_protocol(175, 1);
     let protocol = ProtocolVersion(2);
-    world
-        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
-        .unwrap();
+    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     let job = deploy(&mut world);
     world.finish(job);
     back_up(&mut world, Some("laura"));
@@ -222,10 +191,7 @@ fn backup_can_be_restored_into_the_same_kind_of_service_of_another_application()
             application: ApplicationId(2),
             service: self::service(),
             task: BackupTask::Restore(None),
-            of: Some(ServiceReference {
-                application: ApplicationId(1),
-                service: ServiceName::parse(service).unwrap(),
-            }),
+            of: Some(ServiceReference { application: ApplicationId(1), service: ServiceName::parse(service).unwrap() }),
         })
     };
 

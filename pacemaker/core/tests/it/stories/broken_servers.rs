@@ -19,42 +19,26 @@ fn emptying() -> (World, [DueBackup; 2]) {
     record_outcome(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
     order_task(&mut world, BackupTask::Restore(None));
     let order = world.state.wanted_backups()[0].order.order;
-    let command = Command::EmptyServer(EmptyServer {
-        application: SHOP,
-        service: name(),
-        order,
-    });
+    let command = Command::EmptyServer(EmptyServer { application: SHOP, service: name(), order });
     world.apply(&command).unwrap();
-    assert!(
-        world.apply(&command).is_err(),
-        "the empty files would be set aside"
-    );
+    assert!(world.apply(&command).is_err(), "the empty files would be set aside");
     let orders = world.state.wanted_backups().try_into().unwrap();
     (world, orders)
 }
 
 fn replaced_by(due: &DueBackup) -> BackupLocation {
-    BackupLocation::Beside {
-        order: due.order.order,
-        is_part: false,
-    }
+    BackupLocation::Beside { order: due.order.order, is_part: false }
 }
 
 fn success(due: &DueBackup) -> Command {
-    Command::RecordBackup(RecordBackup::of(
-        due,
-        Ok(Some((PackageReference::empty(), replaced_by(due)))),
-    ))
+    Command::RecordBackup(RecordBackup::of(due, Ok(Some((PackageReference::empty(), replaced_by(due))))))
 }
 
 #[test]
 fn files_return_whether_the_restore_is_aborted_during_or_after_their_swap() {
     for rotation in 0..2 {
         let (mut world, [restore, swap]) = emptying();
-        let job = world
-            .state
-            .job_of_order(SHOP, &name(), Some(restore.order.order))
-            .unwrap();
+        let job = world.state.job_of_order(SHOP, &name(), Some(restore.order.order)).unwrap();
         let mut commands = [Command::AbortJob(AbortJob { job }), success(&swap)];
         commands.rotate_left(rotation);
 
@@ -72,12 +56,8 @@ fn files_return_whether_the_restore_is_aborted_during_or_after_their_swap() {
 #[test]
 fn restored_database_is_not_reported_as_missing_by_an_earlier_check() {
     let (mut world, [restore, swap]) = emptying();
-    let late = RecordDropped {
-        application: SHOP,
-        service: name(),
-        last_order: restore.order.order - 1,
-        is_dropped: true,
-    };
+    let late =
+        RecordDropped { application: SHOP, service: name(), last_order: restore.order.order - 1, is_dropped: true };
 
     world.apply(&success(&swap)).unwrap();
     world.apply(&success(&restore)).unwrap();

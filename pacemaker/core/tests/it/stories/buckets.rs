@@ -9,8 +9,8 @@ use common::id::{ApplicationId, ServiceName};
 use common::protocol::ProtocolVersion;
 use common::time::Span;
 use pacemaker_core::command::{
-    AdoptBackup, AdoptProtocol, Command, KeepBackups, OrderBackup, OrderClusterBackup, PlanBackups,
-    RecordBackup, RecordClusterBackup, RecordRecentBackup, RecordRemovedObjects, RejectionCode,
+    AdoptBackup, AdoptProtocol, Command, KeepBackups, OrderBackup, OrderClusterBackup, PlanBackups, RecordBackup,
+    RecordClusterBackup, RecordRecentBackup, RecordRemovedObjects, RejectionCode,
 };
 use pacemaker_core::data::BackupTask;
 
@@ -41,12 +41,7 @@ fn use_bucket(url: &str, same: &[u32]) -> Command {
 }
 
 fn order_task(task: BackupTask) -> Command {
-    Command::OrderBackup(OrderBackup {
-        application: APPLICATION,
-        service: service(),
-        task,
-        of: None,
-    })
+    Command::OrderBackup(OrderBackup { application: APPLICATION, service: service(), task, of: None })
 }
 
 fn keep_only(keep: u32) -> Command {
@@ -58,10 +53,7 @@ fn keep_only(keep: u32) -> Command {
 }
 
 fn written(number: u32, key: &str) -> (PackageReference, BackupLocation) {
-    let content = PackageReference {
-        digest: Digest::of(key.as_bytes()),
-        size: 5,
-    };
+    let content = PackageReference { digest: Digest::of(key.as_bytes()), size: 5 };
     let key = key.to_owned();
     (content, BackupLocation::Bucket { number, key })
 }
@@ -93,26 +85,16 @@ fn object_is_deleted_once_no_backup_or_restore_uses_it() {
     back_up(&mut world, "second");
     assert_eq!(abandoned(&world), [""; 0]);
 
-    world
-        .apply(&order_task(BackupTask::Restore(Some(1))))
-        .unwrap();
+    world.apply(&order_task(BackupTask::Restore(Some(1)))).unwrap();
     world.apply(&keep_only(1)).unwrap();
     assert_eq!(abandoned(&world), [""; 0], "the first is being restored");
     record_outcome(&mut world, Ok(None));
 
     assert_eq!(abandoned(&world), ["first"]);
-    let removed = RecordRemovedObjects {
-        bucket: 1,
-        keys: BTreeSet::from(["first".to_owned()]),
-    };
-    world
-        .apply(&Command::RecordRemovedObjects(removed))
-        .unwrap();
+    let removed = RecordRemovedObjects { bucket: 1, keys: BTreeSet::from(["first".to_owned()]) };
+    world.apply(&Command::RecordRemovedObjects(removed)).unwrap();
     assert_eq!(abandoned(&world), [""; 0]);
-    assert_eq!(
-        world.state.known_objects(),
-        BTreeSet::from(["second".to_owned()])
-    );
+    assert_eq!(world.state.known_objects(), BTreeSet::from(["second".to_owned()]));
 }
 
 #[test]
@@ -171,10 +153,7 @@ fn unknown_backup_is_adopted_in_chronological_order_and_replaces_none() {
     let adopt = Command::AdoptBackup(AdoptBackup {
         application: APPLICATION,
         service: service(),
-        object: UnknownObject {
-            place: location.clone(),
-            at,
-        },
+        object: UnknownObject { place: location.clone(), at },
     });
     world.apply(&adopt).unwrap();
     record_outcome(&mut world, Ok(Some((content, location))));
@@ -241,8 +220,7 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
     record_outcome(&mut world, Err("the disk is full".to_owned()));
     assert_eq!(problems(&world), [""; 0]);
     world.now = world.now.after(Span::seconds(49 * 3_600));
-    let overdue =
-        "hello: The last backup of `uploads` was made 2d ago, and the next one is overdue.";
+    let overdue = "hello: The last backup of `uploads` was made 2d ago, and the next one is overdue.";
     assert_eq!(problems(&world), [format!("{overdue} {help}")]);
 }
 
@@ -250,15 +228,9 @@ fn backup_that_failed_or_is_overdue_is_a_problem_until_one_is_made() {
 fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     const DAY: Span = Span::seconds(24 * 3600);
     let mut world = World::new(1, 1);
-    let key = LockedKey {
-        salt: "salt".to_owned(),
-        key: Sealed("00".to_owned()),
-    };
-    let schedule = Command::OrderClusterBackup(OrderClusterBackup {
-        with_services: false,
-        key: Some(key),
-        every: Some(DAY),
-    });
+    let key = LockedKey { salt: "salt".to_owned(), key: Sealed("00".to_owned()) };
+    let schedule =
+        Command::OrderClusterBackup(OrderClusterBackup { with_services: false, key: Some(key), every: Some(DAY) });
     assert!(world.apply(&schedule).is_err(), "there is no bucket");
     world.apply(&use_bucket("s3://backups", &[])).unwrap();
     world.apply(&schedule).unwrap();
@@ -266,20 +238,13 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
         let (order, at) = (world.state.cluster_backups().order, world.now);
         let result = object.map(|object| ClusterBackup {
             missing: usize::from(object.starts_with("partial")),
-            fault: object
-                .starts_with("faulty")
-                .then(|| "a dump is damaged".to_owned()),
+            fault: object.starts_with("faulty").then(|| "a dump is damaged".to_owned()),
             bucket: 1,
             object,
             at,
             size: 1,
         });
-        world
-            .apply(&Command::RecordClusterBackup(RecordClusterBackup {
-                order,
-                result,
-            }))
-            .unwrap();
+        world.apply(&Command::RecordClusterBackup(RecordClusterBackup { order, result })).unwrap();
     };
 
     for day in 1..=7 {
@@ -293,11 +258,7 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
     assert_eq!(abandoned(&world), [""; 0]);
     assert!(world.state.problems_of_backups(world.now)[0].contains("is full"));
     assert!(!world.state.is_cluster_backup_due(world.now));
-    assert!(
-        world
-            .state
-            .is_cluster_backup_due(world.now.after(Span::seconds(3600)))
-    );
+    assert!(world.state.is_cluster_backup_due(world.now.after(Span::seconds(3600))));
     record(&mut world, Ok("day-8".to_owned()));
     assert_eq!(abandoned(&world), ["day-1"]);
     assert_eq!(world.state.problems_of_backups(world.now), [""; 0]);
@@ -328,46 +289,22 @@ fn cluster_is_backed_up_on_schedule_and_only_a_new_backup_evicts_the_oldest() {
 #[test]
 fn backups_after_changes_only_replace_each_other() {
     let mut world = World::new(1, 1);
-    let key = LockedKey {
-        salt: "salt".to_owned(),
-        key: Sealed("00".to_owned()),
-    };
-    let schedule = OrderClusterBackup {
-        with_services: false,
-        key: Some(key),
-        every: Some(Span::seconds(24 * 3600)),
-    };
+    let key = LockedKey { salt: "salt".to_owned(), key: Sealed("00".to_owned()) };
+    let schedule = OrderClusterBackup { with_services: false, key: Some(key), every: Some(Span::seconds(24 * 3600)) };
     world.apply(&use_bucket("s3://backups", &[])).unwrap();
     world.apply(&Command::OrderClusterBackup(schedule)).unwrap();
     let written = |world: &World, object: &str| {
-        Ok(ClusterBackup {
-            bucket: 1,
-            object: object.to_owned(),
-            at: world.now,
-            size: 1,
-            missing: 0,
-            fault: None,
-        })
+        Ok(ClusterBackup { bucket: 1, object: object.to_owned(), at: world.now, size: 1, missing: 0, fault: None })
     };
-    let daily = RecordClusterBackup {
-        order: world.state.cluster_backups().order,
-        result: written(&world, "daily"),
-    };
+    let daily = RecordClusterBackup { order: world.state.cluster_backups().order, result: written(&world, "daily") };
     world.apply(&Command::RecordClusterBackup(daily)).unwrap();
 
     for object in ["1", "2", "3", "4", "5", "6", "7", "8"] {
-        world
-            .deploy(&super::hello(1), Behaviour::Good, true)
-            .unwrap();
+        world.deploy(&super::hello(1), Behaviour::Good, true).unwrap();
         super::lost_data::lead_for(&mut world, 10_000);
         let change = world.state.unsaved_change(world.now).unwrap();
         let result = written(&world, object);
-        world
-            .apply(&Command::RecordRecentBackup(RecordRecentBackup {
-                change,
-                result,
-            }))
-            .unwrap();
+        world.apply(&Command::RecordRecentBackup(RecordRecentBackup { change, result })).unwrap();
         assert_eq!(world.state.unsaved_change(world.now), None);
     }
 

@@ -9,9 +9,7 @@ use pacemaker_core::command::{
 use super::{MAIN, hello};
 use crate::generators::{instance_type, version_spec};
 use crate::world::World;
-use pacemaker_core::records::certificates::{
-    Acme, Authority, KnownCertificate, Origin, OwnAuthority,
-};
+use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate, Origin, OwnAuthority};
 use pacemaker_core::records::settings::Sealed;
 
 const DAY: Span = Span::seconds(24 * 3600);
@@ -29,17 +27,11 @@ fn public() -> Authority {
 }
 
 fn own_authority(since: Timestamp) -> Authority {
-    Authority::Own(OwnAuthority {
-        since,
-        certificate: "root".to_owned(),
-        key: Sealed("key".to_owned()),
-    })
+    Authority::Own(OwnAuthority { since, certificate: "root".to_owned(), key: Sealed("key".to_owned()) })
 }
 
 fn set(world: &mut World, authority: Option<Authority>, at: Timestamp) {
-    world
-        .apply(&Command::SetAuthority(SetAuthority { authority, at }))
-        .unwrap();
+    world.apply(&Command::SetAuthority(SetAuthority { authority, at })).unwrap();
 }
 
 /// Has the authority sign for a hostname.
@@ -55,12 +47,7 @@ fn sign(world: &mut World, name: &str, at: Timestamp, lifetime: Span) {
         signer: authority.map(Authority::name),
         is_due_early: false,
     };
-    world
-        .apply(&Command::KeepCertificate(KeepCertificate {
-            certificate,
-            at,
-        }))
-        .unwrap();
+    world.apply(&Command::KeepCertificate(KeepCertificate { certificate, at })).unwrap();
 }
 
 fn due(world: &World, now: Timestamp) -> Vec<String> {
@@ -101,16 +88,14 @@ fn retry_delay_recorded_under_a_fast_clock_is_ignored() {
     set(&mut world, Some(public()), now);
     for (days, expected) in [(300, vec![API]), (0, vec![])] {
         world
-            .apply(&Command::RecordCertificateFailure(
-                RecordCertificateFailure {
-                    name: API.to_owned(),
-                    why: "it leads nowhere".to_owned(),
-                    again: now.after(Span(days * DAY.0 + 60_000)),
-                    is_refusal: true,
-                    is_unreachable: false,
-                    limited_at: None,
-                },
-            ))
+            .apply(&Command::RecordCertificateFailure(RecordCertificateFailure {
+                name: API.to_owned(),
+                why: "it leads nowhere".to_owned(),
+                again: now.after(Span(days * DAY.0 + 60_000)),
+                is_refusal: true,
+                is_unreachable: false,
+                limited_at: None,
+            }))
             .unwrap();
         assert_eq!(due(&world, now), expected, "{days}");
     }
@@ -157,11 +142,7 @@ fn generated_hostnames_wait_only_for_first_certificates_of_others() {
     while at < week {
         at = at.after(Span::seconds(21 * 3600));
         let renewed = due(&world, at);
-        let expected = if at < week {
-            first.len()
-        } else {
-            first.len() + 5
-        };
+        let expected = if at < week { first.len() } else { first.len() + 5 };
         assert_eq!(renewed.len(), expected, "{at}");
         for name in &renewed {
             sign(&mut world, name, at, DAY);
@@ -200,35 +181,23 @@ fn removed_domain_is_not_reported_as_missing_a_certificate() {
     let now = world.now;
     set(&mut world, Some(public()), now);
     let name = HostPattern::parse("shop.example.com").unwrap();
-    let add = Command::AddDomain(AddDomain {
-        application,
-        name: name.clone(),
-        instance_type: None,
-        redirect_to: None,
-    });
+    let add = Command::AddDomain(AddDomain { application, name: name.clone(), instance_type: None, redirect_to: None });
     world.apply(&add).unwrap();
     for subject in ["shop.example.com", "https://ca.test"] {
         world
-            .apply(&Command::RecordCertificateFailure(
-                RecordCertificateFailure {
-                    name: subject.to_owned(),
-                    why: "it is away".to_owned(),
-                    again: now,
-                    is_refusal: false,
-                    is_unreachable: false,
-                    limited_at: None,
-                },
-            ))
+            .apply(&Command::RecordCertificateFailure(RecordCertificateFailure {
+                name: subject.to_owned(),
+                why: "it is away".to_owned(),
+                again: now,
+                is_refusal: false,
+                is_unreachable: false,
+                limited_at: None,
+            }))
             .unwrap();
     }
-    assert_eq!(
-        missing(&world, now),
-        ["https://ca.test", "shop.example.com"]
-    );
+    assert_eq!(missing(&world, now), ["https://ca.test", "shop.example.com"]);
 
-    world
-        .apply(&Command::RemoveDomain(RemoveDomain { application, name }))
-        .unwrap();
+    world.apply(&Command::RemoveDomain(RemoveDomain { application, name })).unwrap();
 
     assert_eq!(missing(&world, now), ["https://ca.test"]);
 }
@@ -240,16 +209,14 @@ fn unreachable_hostname_stays_due_while_requests_to_the_ca_are_paused() {
     set(&mut world, Some(public()), now);
     let again = now.after(Span::seconds(3600));
     world
-        .apply(&Command::RecordCertificateFailure(
-            RecordCertificateFailure {
-                name: API.to_owned(),
-                why: "the authority says: connection refused".to_owned(),
-                again,
-                is_refusal: true,
-                is_unreachable: true,
-                limited_at: None,
-            },
-        ))
+        .apply(&Command::RecordCertificateFailure(RecordCertificateFailure {
+            name: API.to_owned(),
+            why: "the authority says: connection refused".to_owned(),
+            again,
+            is_refusal: true,
+            is_unreachable: true,
+            limited_at: None,
+        }))
         .unwrap();
 
     let paused = |at| world.state.due_certificate(API, at).unwrap().paused_until;

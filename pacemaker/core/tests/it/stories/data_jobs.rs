@@ -7,8 +7,7 @@ use common::job::JobState;
 use common::manifest::service::FILESYSTEM;
 use common::time::Span;
 use pacemaker_core::command::{
-    AbortJob, BackUpSet, Command, DrainNode, MoveFiles, RecordBackup, RecordLoaded, RemoveNode,
-    RestoreSet, StartRun,
+    AbortJob, BackUpSet, Command, DrainNode, MoveFiles, RecordBackup, RecordLoaded, RemoveNode, RestoreSet, StartRun,
 };
 use pacemaker_core::data::BackupTask;
 use pacemaker_core::records::applications::VersionTarget;
@@ -22,19 +21,10 @@ use crate::world::{Behaviour, World};
 /// An application with the directories `db` and `more`, and a set of backups. Returns its node too.
 fn backed_up() -> (World, NodeId) {
     let (mut world, mut spec) = shop(91, FILESYSTEM);
-    spec.services.push(ServiceSpec {
-        name: ServiceName::parse("more").unwrap(),
-        ..spec.services[0].clone()
-    });
+    spec.services.push(ServiceSpec { name: ServiceName::parse("more").unwrap(), ..spec.services[0].clone() });
     world.deploy(&spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 5_000);
-    back_up_set(
-        &mut world,
-        BackUpSet {
-            application: SHOP,
-            is_for_cluster: false,
-        },
-    );
+    back_up_set(&mut world, BackUpSet { application: SHOP, is_for_cluster: false });
     let node = runs_on(&world, SHOP)[0];
     (world, node)
 }
@@ -50,9 +40,7 @@ fn back_up_set(world: &mut World, command: BackUpSet) {
 /// Records that the pending order at this position has copied its data.
 pub(super) fn record_loaded(world: &mut World, position: usize) {
     let due = world.state.wanted_backups().remove(position);
-    world
-        .apply(&Command::RecordLoaded(RecordLoaded::of(&due)))
-        .unwrap();
+    world.apply(&Command::RecordLoaded(RecordLoaded::of(&due))).unwrap();
 }
 
 fn running_job(world: &World) -> JobId {
@@ -60,20 +48,13 @@ fn running_job(world: &World) -> JobId {
 }
 
 fn restore_set(world: &mut World) {
-    world
-        .apply(&Command::RestoreSet(RestoreSet {
-            application: SHOP,
-            set: None,
-        }))
-        .unwrap();
+    world.apply(&Command::RestoreSet(RestoreSet { application: SHOP, set: None })).unwrap();
 }
 
 #[test]
 fn restore_set_replaces_nothing_until_fully_loaded_and_needs_no_free_node() {
     let (mut world, node) = backed_up();
-    world
-        .apply(&Command::DrainNode(DrainNode { node }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
     restore_set(&mut world);
     let job = running_job(&world);
 
@@ -105,47 +86,27 @@ fn aborting_one_restore_ends_its_set_and_discards_what_was_loaded() {
 
     assert_eq!(world.job(job).state, JobState::Aborted);
     assert_eq!(world.state.data_jobs().count(), 0);
-    assert!(
-        world
-            .state
-            .backups_of(SHOP, &other.service)
-            .unwrap()
-            .discarded
-            .contains(&other.order.loaded_number())
-    );
+    assert!(world.state.backups_of(SHOP, &other.service).unwrap().discarded.contains(&other.order.loaded_number()));
 }
 
 #[test]
 fn aborted_move_leaves_the_application_on_its_original_node() {
     let (mut world, node) = backed_up();
     let target = NodeId(node.0 % 3 + 1);
-    world
-        .apply(&Command::MoveFiles(MoveFiles {
-            application: SHOP,
-            service: name(),
-            node: target,
-        }))
-        .unwrap();
+    world.apply(&Command::MoveFiles(MoveFiles { application: SHOP, service: name(), node: target })).unwrap();
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [node], "during the first pass");
     record_loaded(&mut world, 0);
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), []);
 
-    let again = RecordLoaded {
-        is_undone: true,
-        ..RecordLoaded::of(&world.state.wanted_backups()[0])
-    };
+    let again = RecordLoaded { is_undone: true, ..RecordLoaded::of(&world.state.wanted_backups()[0]) };
     world.apply(&Command::RecordLoaded(again)).unwrap();
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [node], "during another attempt");
     record_loaded(&mut world, 0);
 
-    world
-        .apply(&Command::AbortJob(AbortJob {
-            job: running_job(&world),
-        }))
-        .unwrap();
+    world.apply(&Command::AbortJob(AbortJob { job: running_job(&world) })).unwrap();
     lead_for(&mut world, 5_000);
 
     assert_eq!(runs_on(&world, SHOP), [node]);
@@ -160,17 +121,9 @@ fn restore_on_a_dead_machine_suggests_a_fix_that_works() {
     silence(&mut world, node);
     lead_for(&mut world, 10_000);
     let advice = world.state.progress_of(job).unwrap();
-    assert!(
-        advice.contains(&format!("`pm node remove {node}`")),
-        "{advice}"
-    );
+    assert!(advice.contains(&format!("`pm node remove {node}`")), "{advice}");
 
-    world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: true,
-        }))
-        .unwrap();
+    world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: true })).unwrap();
     restore_set(&mut world);
     record_outcome(&mut world, Ok(None));
     record_outcome(&mut world, Ok(None));
@@ -185,34 +138,19 @@ fn cluster_backups_do_not_evict_other_backups() {
     let (mut world, _) = backed_up();
 
     for _ in 0..9 {
-        back_up_set(
-            &mut world,
-            BackUpSet {
-                application: SHOP,
-                is_for_cluster: true,
-            },
-        );
+        back_up_set(&mut world, BackUpSet { application: SHOP, is_for_cluster: true });
     }
 
     let backups = &world.state.backups_of(SHOP, &name()).unwrap().kept;
-    assert_eq!(
-        backups.iter().map(|one| one.number).collect::<Vec<_>>(),
-        [1, 9, 10]
-    );
+    assert_eq!(backups.iter().map(|one| one.number).collect::<Vec<_>>(), [1, 9, 10]);
 }
 
 #[test]
 fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
     let (mut world, node) = backed_up();
-    let current = world.state.applications()[&SHOP]
-        .current_version()
-        .unwrap()
-        .clone();
+    let current = world.state.applications()[&SHOP].current_version().unwrap().clone();
     let run = Command::StartRun(StartRun {
-        target: VersionTarget {
-            application: SHOP,
-            version: current.number,
-        },
+        target: VersionTarget { application: SHOP, version: current.number },
         instance_type: current.spec.instance_types[0].name.clone(),
         node,
         program: "import".to_owned(),
@@ -227,10 +165,7 @@ fn no_command_runs_and_no_version_goes_live_while_files_are_replaced() {
     assert!(world.apply(&run).is_err());
     let (job, _) = world.deploy(&current.spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 5_000);
-    assert_eq!(
-        world.state.applications()[&SHOP].current,
-        Some(current.number)
-    );
+    assert_eq!(world.state.applications()[&SHOP].current, Some(current.number));
     record_outcome(&mut world, Ok(None));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
 }
@@ -243,10 +178,7 @@ fn inconsistent_backups_do_not_evict_the_last_consistent_one() {
     for consistency in [FileConsistency::Frozen(Span(5))].into_iter().chain(live) {
         order_task(&mut world, BackupTask::Make);
         let stored = Ok(Some((world.upload("backup"), BackupLocation::Pacemakers)));
-        let reading = Some(BackupReadInfo {
-            began: world.now,
-            consistency: Some(consistency),
-        });
+        let reading = Some(BackupReadInfo { began: world.now, consistency: Some(consistency) });
         world
             .apply(&Command::RecordBackup(RecordBackup {
                 reading,
@@ -255,8 +187,5 @@ fn inconsistent_backups_do_not_evict_the_last_consistent_one() {
             .unwrap();
     }
 
-    assert_eq!(
-        world.state.backups_of(SHOP, &name()).unwrap().kept[0].number,
-        2
-    );
+    assert_eq!(world.state.backups_of(SHOP, &name()).unwrap().kept[0].number, 2);
 }

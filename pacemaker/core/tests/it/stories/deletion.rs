@@ -6,8 +6,7 @@ use common::id::WorkspaceStub;
 use common::job::{JobKind, JobState};
 use common::node::Role;
 use pacemaker_core::command::{
-    AbortJob, Command, CreateWorkspace, DeleteApplication, DeleteWorkspace, RegisterNode,
-    RejectionCode,
+    AbortJob, Command, CreateWorkspace, DeleteApplication, DeleteWorkspace, RegisterNode, RejectionCode,
 };
 
 use crate::generators::{exclusive_type, instance_type, node, version_spec, with_hostname};
@@ -19,9 +18,7 @@ use super::{hello, job_of};
 
 fn delete(world: &mut World, target: VersionTarget) -> common::id::JobId {
     let application = target.application;
-    let outcome = world.apply(&Command::DeleteApplication(DeleteApplication {
-        application,
-    }));
+    let outcome = world.apply(&Command::DeleteApplication(DeleteApplication { application }));
     job_of(&outcome.unwrap())
 }
 
@@ -45,22 +42,14 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
     let job = delete(&mut world, target);
     let refusal = world.deploy(&shop(), Behaviour::Good, true).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy);
-    let refusal = world
-        .apply(&Command::AbortJob(AbortJob { job }))
-        .unwrap_err();
+    let refusal = world.apply(&Command::AbortJob(AbortJob { job })).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::VersionState);
 
     world.run_leader();
     let reason = world.state.explain_job(job, &world.reports).unwrap();
-    assert!(
-        reason.lines.iter().any(|line| line.contains("instance")),
-        "{reason:?}"
-    );
+    assert!(reason.lines.iter().any(|line| line.contains("instance")), "{reason:?}");
     let ended = world.finish(job);
-    assert_eq!(
-        (ended.kind, ended.state),
-        (JobKind::Delete, JobState::Succeeded)
-    );
+    assert_eq!((ended.kind, ended.state), (JobKind::Delete, JobState::Succeeded));
     assert!(!world.state.applications().contains_key(&target.application));
     assert_eq!(others(&world), before);
     assert_eq!(world.state.routes().routes.len(), before.len());
@@ -76,14 +65,9 @@ fn deleted_application_leaves_nothing_and_its_names_are_free() {
 #[test]
 fn deletion_does_not_wait_for_a_node_that_is_down() {
     let mut world = World::new(62, 2);
-    let target = world.deploy_ok(&version_spec(
-        "hello",
-        vec![instance_type("web", 2), exclusive_type("work", 1)],
-    ));
+    let target = world.deploy_ok(&version_spec("hello", vec![instance_type("web", 2), exclusive_type("work", 1)]));
     let instances = world.state.instances();
-    let worker = instances
-        .values()
-        .find(|one| one.instance_type.as_str() == "work");
+    let worker = instances.values().find(|one| one.instance_type.as_str() == "work");
     let node = worker.unwrap().node;
     silence(&mut world, node);
 
@@ -93,9 +77,7 @@ fn deletion_does_not_wait_for_a_node_that_is_down() {
 
     // What its machine still had is removed when it comes back.
     reconnect(&mut world, node);
-    world.eventually("the node is empty", 10_000, |world| {
-        world.hearts[&node].processes.is_empty()
-    });
+    world.eventually("the node is empty", 10_000, |world| world.hearts[&node].processes.is_empty());
 }
 
 #[test]
@@ -105,9 +87,7 @@ fn deletion_does_not_wait_for_a_node_that_lost_its_heart_role() {
     let changed = world.state.instances().values().next().unwrap().node;
     world.hearts.get_mut(&changed).unwrap().is_connected = false;
     let description = node(changed.0, &[Role::Router]);
-    world
-        .apply(&Command::RegisterNode(RegisterNode { description }))
-        .unwrap();
+    world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
     assert_eq!(world.state.nodes().len(), 2);
     world.run_for(5_000);
 

@@ -22,28 +22,16 @@ fn first_deployment_becomes_current_and_is_routed() {
 
     let target = world.deploy_ok(&hello(2));
 
-    let application = world
-        .state
-        .application_view(
-            target.application,
-            common::public_url::RouterPorts::plain(4253),
-        )
-        .unwrap();
+    let application =
+        world.state.application_view(target.application, common::public_url::RouterPorts::plain(4253)).unwrap();
     assert_eq!(application.current, Some(target.version));
-    assert_eq!(
-        application.urls,
-        ["http://web.hello.default.cluster.test:4253/"]
-    );
+    assert_eq!(application.urls, ["http://web.hello.default.cluster.test:4253/"]);
     let table = world.state.routes();
     let route = table.lookup(MAIN).unwrap();
     assert_eq!(route.backends.len(), 2);
     assert!(table.lookup("1.web.hello.default.cluster.test").is_some());
     let job = world.state.jobs(None, None, 1).remove(0);
-    assert!(
-        job.steps
-            .iter()
-            .all(|step| step.state == JobState::Succeeded)
-    );
+    assert!(job.steps.iter().all(|step| step.state == JobState::Succeeded));
 }
 
 #[test]
@@ -88,10 +76,9 @@ fn failed_build_fails_the_job_and_says_why() {
 
 #[test]
 fn failed_start_leaves_the_current_release_serving_and_no_leftovers() {
-    for (behaviour, step) in [
-        (Behaviour::FailsToRegister, StepName::Register),
-        (Behaviour::FailsToStart, StepName::Healthy),
-    ] {
+    for (behaviour, step) in
+        [(Behaviour::FailsToRegister, StepName::Register), (Behaviour::FailsToStart, StepName::Healthy)]
+    {
         let mut world = World::new(9, 2);
         let first = world.deploy_ok(&hello(2));
 
@@ -104,21 +91,16 @@ fn failed_start_leaves_the_current_release_serving_and_no_leftovers() {
         assert!(failure.instance.is_some());
         assert_eq!(failure.output_tail, "last words");
         world.eventually("its instances are gone", 10_000, |world| {
-            world.state.applications()[&target.application].versions[&target.version]
-                .instances
-                .is_empty()
+            world.state.applications()[&target.application].versions[&target.version].instances.is_empty()
         });
         assert_eq!(state_of(&world, target), VersionState::Prepared);
-        assert_eq!(
-            versions_in(world.state.routes().lookup(MAIN).unwrap()),
-            [first.version.0]
-        );
+        assert_eq!(versions_in(world.state.routes().lookup(MAIN).unwrap()), [first.version.0]);
         assert!(
-            world
-                .hearts
-                .values()
-                .flat_map(|heart| heart.processes.values())
-                .all(|process| process.assigned.subject.version == first.version)
+            world.hearts.values().flat_map(|heart| heart.processes.values()).all(|process| process
+                .assigned
+                .subject
+                .version
+                == first.version)
         );
     }
 }
@@ -135,10 +117,7 @@ fn deployment_without_promotion_runs_beside_the_current_version() {
     assert_eq!(state_of(&world, second), VersionState::Running);
     assert_eq!(current(&world, first.application), Some(first.version));
     let table = world.state.routes();
-    assert_eq!(
-        versions_in(table.lookup("2.web.hello.default.cluster.test").unwrap()),
-        [2]
-    );
+    assert_eq!(versions_in(table.lookup("2.web.hello.default.cluster.test").unwrap()), [2]);
     assert_eq!(versions_in(table.lookup(MAIN).unwrap()), [1]);
 }
 
@@ -163,13 +142,9 @@ fn abort_after_the_version_became_current_is_refused() {
     let mut world = World::new(15, 1);
     world.deploy_ok(&hello(1));
     let (job, second) = world.deploy(&hello(1), Behaviour::Good, true).unwrap();
-    world.eventually("it is current", 10_000, |world| {
-        current(world, second.application) == Some(second.version)
-    });
+    world.eventually("it is current", 10_000, |world| current(world, second.application) == Some(second.version));
 
-    let refusal = world
-        .apply(&Command::AbortJob(AbortJob { job }))
-        .unwrap_err();
+    let refusal = world.apply(&Command::AbortJob(AbortJob { job })).unwrap_err();
 
     assert_eq!(refusal.code, RejectionCode::VersionState);
     assert_eq!(world.finish(job).state, JobState::Succeeded);
@@ -187,10 +162,7 @@ fn unavailable_runtime_is_refused_with_a_list_of_available_ones() {
     assert!(refusal.message.ends_with("nodes have 1"), "{refusal}");
     spec.instance_types[0].runtime.plugin = PluginName::parse("paasmaker.runtime.cobol").unwrap();
     let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
-    for part in [
-        "nodes offer paasmaker.runtime.shell",
-        "install it on a node",
-    ] {
+    for part in ["nodes offer paasmaker.runtime.shell", "install it on a node"] {
         assert!(refusal.message.contains(part), "{refusal}");
     }
 }
@@ -252,10 +224,7 @@ fn application_records_where_it_was_deployed_from() {
             promote: true,
             cron_key: None,
             revision: None,
-            origin: Some(Origin::Remote {
-                address,
-                directory: String::new(),
-            }),
+            origin: Some(Origin::Remote { address, directory: String::new() }),
             package: None,
             settings_of: None,
             secrets: BTreeMap::new(),
@@ -270,10 +239,7 @@ fn application_records_where_it_was_deployed_from() {
     assert_eq!(deploy("a.example/shop"), ["a.example/shop"]);
     deploy("b.example/shop");
     // The newest is last, and each is there once.
-    assert_eq!(
-        deploy("a.example/shop"),
-        ["b.example/shop", "a.example/shop"]
-    );
+    assert_eq!(deploy("a.example/shop"), ["b.example/shop", "a.example/shop"]);
     for number in 0..20 {
         deploy(&number.to_string());
     }
@@ -292,11 +258,7 @@ fn old_versions_and_jobs_age_out() {
     let application = &world.state.applications()[&target.application];
     assert_eq!(application.versions.len(), 20);
     assert_eq!(application.current, Some(target.version));
-    let ready = application
-        .versions
-        .values()
-        .filter(|version| version.state == VersionState::Ready)
-        .count();
+    let ready = application.versions.values().filter(|version| version.state == VersionState::Ready).count();
     assert!(ready <= 4, "{ready} stopped versions keep their disk");
 }
 
@@ -305,44 +267,18 @@ fn refusals_say_what_to_do() {
     let mut world = World::new(34, 1);
     let target = world.deploy_ok(&hello(1));
     let application = target.application;
-    let unknown = VersionTarget {
-        application,
-        version: VersionNumber(9),
-    };
-    let quantities =
-        |name: &str, quantity| BTreeMap::from([(InstanceTypeName::parse(name).unwrap(), quantity)]);
+    let unknown = VersionTarget { application, version: VersionNumber(9) };
+    let quantities = |name: &str, quantity| BTreeMap::from([(InstanceTypeName::parse(name).unwrap(), quantity)]);
 
     for (command, code) in [
+        (Command::PromoteVersion(PromoteVersion(unknown)), RejectionCode::VersionNotFound),
+        (Command::Rollback(Rollback { application: ApplicationId(9) }), RejectionCode::ApplicationNotFound),
+        (Command::Scale(Scale { application, quantities: quantities("db", 1) }), RejectionCode::InstanceTypeNotFound),
         (
-            Command::PromoteVersion(PromoteVersion(unknown)),
-            RejectionCode::VersionNotFound,
-        ),
-        (
-            Command::Rollback(Rollback {
-                application: ApplicationId(9),
-            }),
-            RejectionCode::ApplicationNotFound,
-        ),
-        (
-            Command::Scale(Scale {
-                application,
-                quantities: quantities("db", 1),
-            }),
-            RejectionCode::InstanceTypeNotFound,
-        ),
-        (
-            Command::Scale(Scale {
-                application,
-                quantities: quantities("web", 1_000_000_000),
-            }),
+            Command::Scale(Scale { application, quantities: quantities("web", 1_000_000_000) }),
             RejectionCode::LimitExceeded,
         ),
-        (
-            Command::AbortJob(AbortJob {
-                job: common::id::JobId(99),
-            }),
-            RejectionCode::JobNotFound,
-        ),
+        (Command::AbortJob(AbortJob { job: common::id::JobId(99) }), RejectionCode::JobNotFound),
         (
             Command::CreateWorkspace(CreateWorkspace {
                 name: "Other".to_owned(),

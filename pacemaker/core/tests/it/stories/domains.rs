@@ -3,16 +3,14 @@
 use common::id::{ApplicationId, Generation, HostPattern, InstanceTypeName};
 use common::time::{Span, Timestamp};
 use pacemaker_core::command::{
-    AddDomain, ApplyContext, Command, ForgetHostname, KeepCertificate, RecordCertificateFailure,
-    RejectionCode, RemoveDomain, Rollback, SetAuthority, SetHostname,
+    AddDomain, ApplyContext, Command, ForgetHostname, KeepCertificate, RecordCertificateFailure, RejectionCode,
+    RemoveDomain, Rollback, SetAuthority, SetHostname,
 };
 
 use super::{MAIN, hello, job_of};
 use crate::generators::{instance_type, version_spec, with_hostname};
 use crate::world::World;
-use pacemaker_core::records::certificates::{
-    Acme, Authority, KnownCertificate, Origin, OwnAuthority,
-};
+use pacemaker_core::records::certificates::{Acme, Authority, KnownCertificate, Origin, OwnAuthority};
 use pacemaker_core::records::settings::Sealed;
 
 const API: &str = "paasmaker.cluster.test";
@@ -27,10 +25,7 @@ fn add(application: ApplicationId, name: &str) -> Command {
 }
 
 fn remove(application: ApplicationId, name: &str) -> Command {
-    Command::RemoveDomain(RemoveDomain {
-        application,
-        name: HostPattern::parse(name).unwrap(),
-    })
+    Command::RemoveDomain(RemoveDomain { application, name: HostPattern::parse(name).unwrap() })
 }
 
 fn certificate(name: &str, from: Timestamp, origin: Origin) -> Command {
@@ -50,11 +45,7 @@ fn certificate(name: &str, from: Timestamp, origin: Origin) -> Command {
 }
 
 fn authority() -> Authority {
-    Authority::Own(OwnAuthority {
-        since: Timestamp(7),
-        certificate: "root".to_owned(),
-        key: Sealed("key".to_owned()),
-    })
+    Authority::Own(OwnAuthority { since: Timestamp(7), certificate: "root".to_owned(), key: Sealed("key".to_owned()) })
 }
 
 fn due(world: &World, now: Timestamp) -> Vec<String> {
@@ -93,16 +84,10 @@ fn manifest_domains_can_be_removed_only_in_the_manifest() {
     let web = with_hostname(instance_type("web", 1), "shop.example.com");
     let one = world.deploy_ok(&version_spec("one", vec![web]));
 
-    world
-        .apply(&add(one.application, "shop.example.com"))
-        .unwrap();
-    world
-        .apply(&remove(one.application, "shop.example.com"))
-        .unwrap();
+    world.apply(&add(one.application, "shop.example.com")).unwrap();
+    world.apply(&remove(one.application, "shop.example.com")).unwrap();
     assert!(world.state.routes().lookup("shop.example.com").is_some());
-    let refusal = world
-        .apply(&remove(one.application, "shop.example.com"))
-        .unwrap_err();
+    let refusal = world.apply(&remove(one.application, "shop.example.com")).unwrap_err();
     assert!(refusal.message.contains("manifest"), "{refusal}");
     for taken in [API, "*.cluster.test"] {
         let refusal = world.apply(&add(one.application, taken)).unwrap_err();
@@ -119,9 +104,7 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
     assert_eq!(due(&world, now), [""; 0], "nobody signs them");
 
     let authority = Some(authority());
-    world
-        .apply(&Command::SetAuthority(SetAuthority { authority, at: now }))
-        .unwrap();
+    world.apply(&Command::SetAuthority(SetAuthority { authority, at: now })).unwrap();
     assert_eq!(due(&world, now), [API, "shop.example.com", MAIN]);
 
     let again = now.after(Span::seconds(600));
@@ -134,13 +117,9 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
         limited_at: None,
     });
     world.apply(&failure).unwrap();
-    world
-        .apply(&certificate("shop.example.com", now, Origin::Authority))
-        .unwrap();
+    world.apply(&certificate("shop.example.com", now, Origin::Authority)).unwrap();
     let wildcard = "*.hello.default.cluster.test";
-    world
-        .apply(&certificate(wildcard, now, Origin::Administrator))
-        .unwrap();
+    world.apply(&certificate(wildcard, now, Origin::Administrator)).unwrap();
     assert_eq!(due(&world, now), [""; 0]);
     assert_eq!(due(&world, again), [API]);
 
@@ -153,17 +132,9 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
         account: None,
     }));
     let mut other_state = world.state.clone();
-    let ctx = ApplyContext {
-        now,
-        index: Generation(other_state.applied().0 + 1),
-    };
-    let set = SetAuthority {
-        authority: other,
-        at: now,
-    };
-    other_state
-        .apply(&Command::SetAuthority(set), &ctx)
-        .unwrap();
+    let ctx = ApplyContext { now, index: Generation(other_state.applied().0 + 1) };
+    let set = SetAuthority { authority: other, at: now };
+    other_state.apply(&Command::SetAuthority(set), &ctx).unwrap();
     let other_due = other_state.due_certificates(now).into_iter();
     let other_due: Vec<String> = other_due.map(|one| one.name).collect();
     assert_eq!(other_due, [API, "shop.example.com"], "another is to sign");
@@ -171,19 +142,14 @@ fn certificates_are_issued_once_and_renewed_before_they_expire() {
     let day = |number: u64| now.after(Span::seconds(number * 24 * 3600));
     assert_eq!(world.state.obsolete_certificates(day(61)), []);
     let mut after_removal = world.state.clone();
-    after_removal
-        .apply(&remove(application, "shop.example.com"), &ctx)
-        .unwrap();
+    after_removal.apply(&remove(application, "shop.example.com"), &ctx).unwrap();
     assert_eq!(after_removal.obsolete_certificates(now), []);
     let outlived = after_removal.obsolete_certificates(day(61));
     assert_eq!(outlived, [("shop.example.com".to_owned(), day(90))]);
     assert_eq!(due(&world, day(61)), [API, "shop.example.com"]);
     assert_eq!(world.state.problems_of_certificates(day(61)), [""; 0]);
     let problems = world.state.problems_of_certificates(day(77));
-    assert!(
-        problems.len() == 2 && problems[0].contains("shop.example.com"),
-        "{problems:?}"
-    );
+    assert!(problems.len() == 2 && problems[0].contains("shop.example.com"), "{problems:?}");
     assert_eq!(due(&world, day(88)), [API, "shop.example.com", MAIN]);
 }
 
@@ -290,16 +256,9 @@ fn uploaded_certificate_is_served_for_its_names_regardless_of_when_others_expire
             (names.join(" "), known.chain.as_str())
         })
         .collect();
-    let expected = [
-        ("c.test", "leaked"),
-        ("a.test b.test", "new"),
-        ("*.shop.test", "wildcard"),
-        ("one.shop.test", "one"),
-    ];
-    assert_eq!(
-        used,
-        expected.map(|(names, chain)| (names.to_owned(), chain))
-    );
+    let expected =
+        [("c.test", "leaked"), ("a.test b.test", "new"), ("*.shop.test", "wildcard"), ("one.shop.test", "one")];
+    assert_eq!(used, expected.map(|(names, chain)| (names.to_owned(), chain)));
     let outlived = world.state.obsolete_certificates(day(90));
     let ended = [("one.shop.test".to_owned(), day(90))];
     assert_eq!(outlived, ended, "what covers its name takes its place");
@@ -312,11 +271,7 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
     let other = version_spec("other", vec![instance_type("web", 1)]);
     let other = world.deploy_ok(&other).application;
     let name = |text| HostPattern::parse(text).unwrap();
-    let rename = |text| {
-        Command::SetHostname(SetHostname {
-            hostname: name(text),
-        })
-    };
+    let rename = |text| Command::SetHostname(SetHostname { hostname: name(text) });
     world.apply(&add(other, "*.taken.test")).unwrap();
     let refusal = world.apply(&rename("apps.taken.test")).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::HostnameTaken);
@@ -329,35 +284,21 @@ fn names_under_a_former_hostname_work_and_stay_reserved_until_it_is_forgotten() 
     assert_eq!(table.lookup(MAIN).unwrap().application, hello);
     assert_eq!(table.api.unwrap(), "paasmaker.new.test");
     assert_eq!(table.former_apis, [API]);
-    for reserved in [
-        API,
-        "web.later.default.cluster.test",
-        "web.later.default.new.test",
-    ] {
+    for reserved in [API, "web.later.default.cluster.test", "web.later.default.new.test"] {
         assert!(world.apply(&add(other, reserved)).is_err(), "{reserved}");
     }
     let checked = |world: &World| {
-        let assignments = world
-            .state
-            .nodes()
-            .into_iter()
-            .filter_map(|node| world.state.assignment(node.id, 1));
+        let assignments = world.state.nodes().into_iter().filter_map(|node| world.state.assignment(node.id, 1));
         let instances = assignments.flat_map(|assignment| assignment.instances);
         instances
             .filter(|one| one.subject.application_id == hello)
             .max_by_key(|one| one.id)
             .and_then(|one| one.hostname)
     };
-    assert_eq!(
-        checked(&world).unwrap(),
-        MAIN,
-        "the running version may accept no other"
-    );
+    assert_eq!(checked(&world).unwrap(), MAIN, "the running version may accept no other");
     world.deploy_ok(&super::hello(2));
     assert_eq!(checked(&world).unwrap(), moved);
     let hostname = name("cluster.test");
-    world
-        .apply(&Command::ForgetHostname(ForgetHostname { hostname }))
-        .unwrap();
+    world.apply(&Command::ForgetHostname(ForgetHostname { hostname })).unwrap();
     assert!(world.state.routes().lookup(MAIN).is_none());
 }

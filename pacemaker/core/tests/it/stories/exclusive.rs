@@ -50,10 +50,7 @@ fn replaced(world: &mut World, isolated: NodeId, mut meanwhile: impl FnMut(&mut 
         if alive.iter().any(|node| *node != isolated) {
             return world.now.since(since);
         }
-        assert!(
-            world.now.since(since) < Span::seconds(120),
-            "nobody runs it"
-        );
+        assert!(world.now.since(since) < Span::seconds(120), "nobody runs it");
     }
 }
 
@@ -74,9 +71,7 @@ fn clock_jump_does_not_start_a_second_exclusive_instance() {
     world.eventually("it is to go, and lost", 20_000, |world| {
         let mut instances = world.state.instances().values();
         world.state.node(node).unwrap().state == NodeState::Down
-            && instances.any(|one| {
-                one.seen.state == InstanceState::Lost && !one.wants_process() && !one.quiet
-            })
+            && instances.any(|one| one.seen.state == InstanceState::Lost && !one.wants_process() && !one.quiet)
     });
 
     // The leader's clock is set by a day, which it takes for a pause: all nodes have time again.
@@ -84,9 +79,7 @@ fn clock_jump_does_not_start_a_second_exclusive_instance() {
     world.reports.elected = set;
 
     let presumes = |at: Timestamp| {
-        plan(&world.state, &world.reports, at)
-            .iter()
-            .any(|action| matches!(action, Action::PresumeStopped { .. }))
+        plan(&world.state, &world.reports, at).iter().any(|action| matches!(action, Action::PresumeStopped { .. }))
     };
     let wait = Span(SETTINGS.node_ttl.0 + FENCE_GRACE.0);
     assert!(!presumes(set));
@@ -133,9 +126,7 @@ fn lost_instance_and_its_replacement_are_never_assigned_to_run_together() {
     let other = world.hearts.keys().copied().find(|other| *other != node);
     for drained in world.hearts.keys().copied().collect::<Vec<_>>() {
         if Some(drained) != other {
-            world
-                .apply(&Command::DrainNode(DrainNode { node: drained }))
-                .unwrap();
+            world.apply(&Command::DrainNode(DrainNode { node: drained })).unwrap();
         }
     }
     world.eventually("a replacement is laid out", 10_000, |world| {
@@ -146,11 +137,7 @@ fn lost_instance_and_its_replacement_are_never_assigned_to_run_together() {
 
     // No other node can take another: what is laid out is all that there is.
     let node_of_replacement = other.unwrap();
-    world
-        .apply(&Command::DrainNode(DrainNode {
-            node: node_of_replacement,
-        }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node: node_of_replacement })).unwrap();
     let waited = replaced(&mut world, node, |_| ());
     assert!(waited <= Span(WAITS.0 + STEPS.0), "{waited:?}");
 }

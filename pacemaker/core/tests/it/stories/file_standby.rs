@@ -8,9 +8,8 @@ use common::instance::InstanceState;
 use common::node::Role;
 use common::time::Span;
 use pacemaker_core::command::{
-    Command, DrainNode, MoveFiles, OrderBackup, RecordBackup, RecordLoaded, RecordRescue,
-    RegisterNode, Rejection, RemoveNode, Restart, SetStandby, StepFileStandby, TakeOver,
-    UndrainNode,
+    Command, DrainNode, MoveFiles, OrderBackup, RecordBackup, RecordLoaded, RecordRescue, RegisterNode, Rejection,
+    RemoveNode, Restart, SetStandby, StepFileStandby, TakeOver, UndrainNode,
 };
 use pacemaker_core::data::{BackupTask, FileStandbyStep};
 use pacemaker_core::records::backups::BackupLocation;
@@ -48,10 +47,7 @@ fn copy_to(world: &mut World, node: NodeId) {
 /// An application on node 1 with a complete copy on node 2.
 fn with_standby(seed: u64) -> World {
     let mut world = World::new(seed, 3);
-    let spec = VersionSpec {
-        standby: true,
-        ..with_files()
-    };
+    let spec = VersionSpec { standby: true, ..with_files() };
     let job = deploy_spec(&mut world, &spec);
     world.finish(job);
     copy_to(&mut world, STANDBY);
@@ -60,9 +56,7 @@ fn with_standby(seed: u64) -> World {
 
 fn lose_primary(world: &mut World) {
     silence(world, PRIMARY);
-    world.eventually("it is missed", 10_000, |world| {
-        world.state.is_silent(PRIMARY)
-    });
+    world.eventually("it is missed", 10_000, |world| world.state.is_silent(PRIMARY));
     world.run_for(2_000);
 }
 
@@ -74,10 +68,7 @@ fn bring_back(world: &mut World) {
 }
 
 fn take_over(world: &mut World) -> Result<(), Rejection> {
-    let command = Command::TakeOver(TakeOver {
-        application: HELLO,
-        service: uploads(),
-    });
+    let command = Command::TakeOver(TakeOver { application: HELLO, service: uploads() });
     world.apply(&command).map(drop)
 }
 
@@ -90,18 +81,13 @@ fn end_step(world: &mut World, outcome: Result<(), &str>) {
 fn await_running_on(world: &mut World, node: NodeId) {
     world.eventually("both types run", 30_000, |world| {
         let all = world.state.instances().values();
-        let running =
-            all.filter(|one| one.node == node && one.seen.state == InstanceState::Running);
+        let running = all.filter(|one| one.node == node && one.seen.state == InstanceState::Running);
         running.filter(|one| one.assigned).count() == 2
     });
 }
 
 fn move_to(world: &mut World, node: NodeId) -> Result<(), Rejection> {
-    let command = Command::MoveFiles(MoveFiles {
-        application: HELLO,
-        service: uploads(),
-        node,
-    });
+    let command = Command::MoveFiles(MoveFiles { application: HELLO, service: uploads(), node });
     world.apply(&command).map(drop)
 }
 
@@ -109,55 +95,31 @@ fn move_to(world: &mut World, node: NodeId) -> Result<(), Rejection> {
 fn only_a_user_lets_a_standby_take_over_and_the_old_files_become_a_backup() {
     let mut world = with_standby(1);
     let refusal = take_over(&mut world).unwrap_err().message;
-    assert!(
-        refusal.contains("pm service move hello uploads"),
-        "{refusal}"
-    );
+    assert!(refusal.contains("pm service move hello uploads"), "{refusal}");
     lose_primary(&mut world);
     world.run_for(20_000);
     let alerts = world.state.alerts(world.now);
     let mut texts = alerts.iter().map(|alert| &alert.notification.text);
-    assert!(
-        texts
-            .any(|text| text.contains("s old")
-                && text.contains("`pm service takeover hello uploads`"))
-    );
+    assert!(texts.any(|text| text.contains("s old") && text.contains("`pm service takeover hello uploads`")));
 
     take_over(&mut world).unwrap();
-    assert!(
-        !world
-            .state
-            .has_reached_all_nodes(world.state.applied(), &world.reports)
-    );
+    assert!(!world.state.has_reached_all_nodes(world.state.applied(), &world.reports));
     world.run_for(2_000);
-    assert!(
-        world
-            .state
-            .has_reached_all_nodes(world.state.applied(), &world.reports)
-    );
+    assert!(world.state.has_reached_all_nodes(world.state.applied(), &world.reports));
     end_step(&mut world, Ok(()));
     await_running_on(&mut world, STANDBY);
     end_step(&mut world, Ok(()));
 
     assert_eq!(world.state.due_rescue(HELLO, PRIMARY), None);
     bring_back(&mut world);
-    world.eventually("its old instances are gone", 30_000, |world| {
-        world.state.due_rescue(HELLO, PRIMARY).is_some()
-    });
+    world.eventually("its old instances are gone", 30_000, |world| world.state.due_rescue(HELLO, PRIMARY).is_some());
     assert!(move_to(&mut world, PRIMARY).is_err());
     assert!(step(&mut world, FileStandbyStep::Place(PRIMARY)).is_err());
-    let rescue = RecordRescue {
-        application: HELLO,
-        from: PRIMARY,
-        to: STANDBY,
-        sizes: BTreeMap::from([(uploads(), 7)]),
-    };
+    let rescue =
+        RecordRescue { application: HELLO, from: PRIMARY, to: STANDBY, sizes: BTreeMap::from([(uploads(), 7)]) };
     world.apply(&Command::RecordRescue(rescue)).unwrap();
     let kept = &world.state.applications()[&HELLO].backups[&uploads()].kept;
-    assert!(
-        kept[0].expires.is_some() && kept[0].copy.is_some(),
-        "{kept:?}"
-    );
+    assert!(kept[0].expires.is_some() && kept[0].copy.is_some(), "{kept:?}");
     copy_to(&mut world, PRIMARY);
 }
 
@@ -180,38 +142,20 @@ fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
     let mut world = with_standby(3);
     let order = |task| {
         let (application, service) = (HELLO, uploads());
-        Command::OrderBackup(OrderBackup {
-            application,
-            service,
-            task,
-            of: None,
-        })
+        Command::OrderBackup(OrderBackup { application, service, task, of: None })
     };
     world.apply(&order(BackupTask::Make)).unwrap();
-    let (due, content) = (
-        world.state.wanted_backups().pop().unwrap(),
-        world.upload("backup"),
-    );
+    let (due, content) = (world.state.wanted_backups().pop().unwrap(), world.upload("backup"));
     let made = RecordBackup::of(&due, Ok(Some((content, BackupLocation::Pacemakers))));
     world.apply(&Command::RecordBackup(made)).unwrap();
     lose_primary(&mut world);
-    let removal = RemoveNode {
-        node: PRIMARY,
-        loses_data: true,
-    };
+    let removal = RemoveNode { node: PRIMARY, loses_data: true };
     world.apply(&Command::RemoveNode(removal)).unwrap();
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node: STANDBY }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node: STANDBY })).unwrap();
     let while_drained = world.apply(&order(BackupTask::Restore(None))).unwrap_err();
-    assert!(
-        while_drained.message.contains("pm node undrain 2"),
-        "{while_drained}"
-    );
-    world
-        .apply(&Command::UndrainNode(UndrainNode { node: STANDBY }))
-        .unwrap();
+    assert!(while_drained.message.contains("pm node undrain 2"), "{while_drained}");
+    world.apply(&Command::UndrainNode(UndrainNode { node: STANDBY })).unwrap();
     let refusal = world.apply(&order(BackupTask::Restore(None))).unwrap_err();
     take_over(&mut world).unwrap();
     end_step(&mut world, Ok(()));
@@ -224,18 +168,9 @@ fn after_the_removal_of_its_machine_a_restore_does_not_discard_the_standby() {
 #[test]
 fn complete_copy_stays_until_another_node_has_one() {
     let mut world = with_standby(4);
-    let deleted = |world: &World| {
-        world
-            .state
-            .assignment(STANDBY, 1)
-            .unwrap()
-            .deleted_directories
-            .len()
-    };
+    let deleted = |world: &World| world.state.assignment(STANDBY, 1).unwrap().deleted_directories.len();
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node: STANDBY }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node: STANDBY })).unwrap();
     step(&mut world, FileStandbyStep::Place(NodeId(3))).unwrap();
     assert!(world.state.is_moving_data_from(STANDBY));
     assert_eq!(record(&world).complete.unwrap().0.node, STANDBY);
@@ -251,18 +186,10 @@ fn copy_that_is_over_a_minute_old_is_a_problem_with_its_reason() {
     let mut world = with_standby(5);
     step(&mut world, FileStandbyStep::Failed("no room".to_owned())).unwrap();
 
-    let problems = |seconds| {
-        world
-            .state
-            .problems_of_file_standbys(world.now.after(Span::seconds(seconds)))
-    };
+    let problems = |seconds| world.state.problems_of_file_standbys(world.now.after(Span::seconds(seconds)));
 
     assert_eq!(problems(50), [""; 0]);
-    assert!(
-        problems(70)[0].ends_with("old: no room."),
-        "{:?}",
-        problems(70)
-    );
+    assert!(problems(70)[0].ends_with("old: no room."), "{:?}", problems(70));
 }
 
 #[test]
@@ -271,18 +198,12 @@ fn standby_prefers_another_zone() {
     for (number, zone) in [(1, "a"), (2, "a"), (3, "b")] {
         let mut description = node(number, &[Role::Heart, Role::Router]);
         description.zone = Some(zone.parse().unwrap());
-        world
-            .apply(&Command::RegisterNode(RegisterNode { description }))
-            .unwrap();
+        world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
     }
     let job = deploy_spec(&mut world, &with_files());
     world.finish(job);
 
-    let wanted = SetStandby {
-        application: HELLO,
-        service: uploads(),
-        is_wanted: true,
-    };
+    let wanted = SetStandby { application: HELLO, service: uploads(), is_wanted: true };
     world.apply(&Command::SetStandby(wanted)).unwrap();
 
     assert_eq!(world.state.nodes_for_files(HELLO), [NodeId(3), NodeId(2)]);
@@ -293,9 +214,7 @@ fn drain_moves_the_files_to_their_standby_and_uses_up_its_copy() {
     let mut world = with_standby(7);
     copy_to(&mut world, NodeId(3));
     let number = record(&world).target.unwrap().number;
-    world
-        .apply(&Command::DrainNode(DrainNode { node: PRIMARY }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node: PRIMARY })).unwrap();
     assert!(world.state.is_moving_data_from(PRIMARY));
 
     let node = world.state.nodes_for_files(HELLO)[0];
@@ -311,14 +230,10 @@ fn drain_moves_the_files_to_their_standby_and_uses_up_its_copy() {
 #[test]
 fn application_runs_on_the_drained_node_again_if_its_move_fails() {
     let mut world = with_standby(8);
-    world
-        .apply(&Command::DrainNode(DrainNode { node: PRIMARY }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node: PRIMARY })).unwrap();
     move_to(&mut world, STANDBY).unwrap();
     let due = world.state.wanted_backups().pop().unwrap();
-    world
-        .apply(&Command::RecordLoaded(RecordLoaded::of(&due)))
-        .unwrap();
+    world.apply(&Command::RecordLoaded(RecordLoaded::of(&due))).unwrap();
     world.eventually("it stops", 30_000, |world| world.state.is_stopped(HELLO));
     end_step(&mut world, Ok(()));
 
@@ -338,8 +253,6 @@ fn release_that_waits_for_the_lost_machine_continues_after_the_takeover() {
     take_over(&mut world).unwrap();
     end_step(&mut world, Ok(()));
 
-    world.eventually("the release has ended", 120_000, |world| {
-        world.state.applications()[&HELLO].job.is_none()
-    });
+    world.eventually("the release has ended", 120_000, |world| world.state.applications()[&HELLO].job.is_none());
     await_running_on(&mut world, STANDBY);
 }

@@ -6,16 +6,14 @@ use common::api::services::BackupPlan;
 use common::application::{ServiceSpec, VersionSpec};
 use common::assignment::{PackageReference, service_credentials};
 use common::digest::Digest;
-use common::id::{
-    ApplicationId, InstanceId, JobId, NodeId, PluginName, ServiceName, VersionNumber,
-};
+use common::id::{ApplicationId, InstanceId, JobId, NodeId, PluginName, ServiceName, VersionNumber};
 use common::instance::InstanceState;
 use common::job::JobState;
 use common::manifest::service::FILESYSTEM;
 use common::secret::Hidden;
 use pacemaker_core::command::{
-    AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, OrderBackup,
-    PlanBackups, RecordBackup, RecordServices, RejectionCode, Restart,
+    AttachService, Command, DeleteService, DrainNode, KeepBackups, MoveFiles, OrderBackup, PlanBackups, RecordBackup,
+    RecordServices, RejectionCode, Restart,
 };
 use pacemaker_core::data::{BackupTask, MoveProgress};
 use pacemaker_core::instances::ClientPurpose;
@@ -57,10 +55,7 @@ pub(super) fn deploy_spec(world: &mut World, spec: &VersionSpec) -> JobId {
 /// Where instances of the only application are.
 fn placements(world: &World) -> BTreeSet<NodeId> {
     let instances = world.state.instances().values();
-    instances
-        .filter(|one| one.assigned)
-        .map(|one| one.node)
-        .collect()
+    instances.filter(|one| one.assigned).map(|one| one.node).collect()
 }
 
 #[test]
@@ -72,33 +67,16 @@ fn all_versions_of_an_application_run_where_its_files_are() {
         assert_eq!(placements(&world), BTreeSet::from([NodeId(1)]));
     }
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node: NodeId(1) }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node: NodeId(1) })).unwrap();
     world.run_for(5_000);
 
-    assert_eq!(
-        placements(&world),
-        BTreeSet::from([NodeId(1)]),
-        "they cannot move"
-    );
-    let reason = world
-        .state
-        .explain_application(ApplicationId(1), &world.reports);
+    assert_eq!(placements(&world), BTreeSet::from([NodeId(1)]), "they cannot move");
+    let reason = world.state.explain_application(ApplicationId(1), &world.reports);
     let reason = reason.unwrap().lines.join("\n");
-    assert!(
-        reason.contains("its data is on node 1")
-            && reason.contains("pm service move hello uploads"),
-        "{reason}"
-    );
-    let refusal = world
-        .deploy(&with_files(), Behaviour::Good, true)
-        .unwrap_err();
+    assert!(reason.contains("its data is on node 1") && reason.contains("pm service move hello uploads"), "{reason}");
+    let refusal = world.deploy(&with_files(), Behaviour::Good, true).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::NotOffered);
-    assert!(
-        refusal.to_string().contains("files are on node 1"),
-        "{refusal}"
-    );
+    assert!(refusal.to_string().contains("files are on node 1"), "{refusal}");
 }
 
 /// The type and the version of each process that is alive.
@@ -124,9 +102,7 @@ fn instance_with_files_runs_without_pacemakers_and_its_successor_waits_for_it() 
     let first = live_processes(&world);
 
     world.hearts.get_mut(&node).unwrap().is_connected = false;
-    let restart = Command::Restart(Restart {
-        application: ApplicationId(1),
-    });
+    let restart = Command::Restart(Restart { application: ApplicationId(1) });
     world.apply(&restart).unwrap();
     world.run_for(60_000);
     assert_eq!(live_processes(&world), first);
@@ -154,17 +130,12 @@ fn exclusive_application_with_files_stops_when_pacemakers_are_lost() {
 
     let processes = world.hearts[&node].processes.values();
     let alive = processes.filter(|process| process.is_alive);
-    let alive: Vec<&str> = alive
-        .map(|one| one.assigned.instance_type.as_str())
-        .collect();
+    let alive: Vec<&str> = alive.map(|one| one.assigned.instance_type.as_str()).collect();
     assert_eq!(alive, ["worker"]);
 }
 
 /// Notes what came of the order that stands.
-pub(super) fn record_outcome(
-    world: &mut World,
-    outcome: Result<Option<(PackageReference, BackupLocation)>, String>,
-) {
+pub(super) fn record_outcome(world: &mut World, outcome: Result<Option<(PackageReference, BackupLocation)>, String>) {
     let due = world.state.wanted_backups().remove(0);
     let command = Command::RecordBackup(RecordBackup {
         reading: None,
@@ -189,9 +160,7 @@ fn move_to(node: NodeId) -> Command {
 fn begin_move(world: &mut World, to: NodeId) {
     world.apply(&move_to(to)).unwrap();
     super::data_jobs::record_loaded(world, 0);
-    world.eventually("nothing runs", 20_000, |world| {
-        world.state.is_stopped(ApplicationId(1))
-    });
+    world.eventually("nothing runs", 20_000, |world| world.state.is_stopped(ApplicationId(1)));
 }
 
 fn runs_on(world: &mut World, node: NodeId) {
@@ -203,14 +172,8 @@ fn runs_on(world: &mut World, node: NodeId) {
 }
 
 fn packed() -> Result<Option<(PackageReference, BackupLocation)>, String> {
-    let package = PackageReference {
-        digest: Digest::of(b"files"),
-        size: 5,
-    };
-    let location = BackupLocation::Bucket {
-        number: 1,
-        key: "files".to_owned(),
-    };
+    let package = PackageReference { digest: Digest::of(b"files"), size: 5 };
+    let location = BackupLocation::Bucket { number: 1, key: "files".to_owned() };
     Ok(Some((package, location)))
 }
 
@@ -223,10 +186,7 @@ fn keep_backups_in_a_bucket(world: &mut World) {
         access_key: "me".to_owned(),
         secret: Sealed("00".to_owned()),
     };
-    let keep = KeepBackups {
-        bucket: Some(bucket),
-        same: BTreeSet::new(),
-    };
+    let keep = KeepBackups { bucket: Some(bucket), same: BTreeSet::new() };
     world.apply(&Command::KeepBackups(keep)).unwrap();
 }
 
@@ -240,20 +200,11 @@ fn files_move_to_another_node_and_move_back_on_failure() {
     begin_move(&mut world, NodeId(2));
     record_outcome(&mut world, packed());
     world.run_for(5_000);
-    assert!(
-        world.state.is_stopped(ApplicationId(1)),
-        "its files are not there yet"
-    );
+    assert!(world.state.is_stopped(ApplicationId(1)), "its files are not there yet");
     record_outcome(&mut world, Ok(None));
-    assert_eq!(
-        world.state.arrival_progress(ApplicationId(1)),
-        MoveProgress::Starting
-    );
+    assert_eq!(world.state.arrival_progress(ApplicationId(1)), MoveProgress::Starting);
     runs_on(&mut world, NodeId(2));
-    assert_eq!(
-        world.state.arrival_progress(ApplicationId(1)),
-        MoveProgress::Running
-    );
+    assert_eq!(world.state.arrival_progress(ApplicationId(1)), MoveProgress::Running);
     record_outcome(&mut world, Ok(None));
     assert_eq!(world.state.wanted_backups(), []);
 
@@ -275,20 +226,14 @@ fn application_that_fails_to_start_after_a_move_returns_to_its_old_node() {
     record_outcome(&mut world, packed());
     record_outcome(&mut world, Ok(None));
     let version = world.state.applications()[&application].current.unwrap();
-    let behaviour = world
-        .behaviours
-        .insert((application, version), Behaviour::FailsToStart);
+    let behaviour = world.behaviours.insert((application, version), Behaviour::FailsToStart);
 
     let arrival = |world: &World| world.state.arrival_progress(application);
-    world.eventually("it is known to fail", 120_000, |world| {
-        matches!(arrival(world), MoveProgress::Failed(_))
-    });
+    world.eventually("it is known to fail", 120_000, |world| matches!(arrival(world), MoveProgress::Failed(_)));
     let MoveProgress::Failed(reason) = arrival(&world) else {
         unreachable!("it does not recover");
     };
-    world
-        .behaviours
-        .insert((application, version), behaviour.unwrap());
+    world.behaviours.insert((application, version), behaviour.unwrap());
     record_outcome(&mut world, Err(reason));
 
     runs_on(&mut world, NodeId(1));
@@ -304,10 +249,7 @@ fn no_backup_is_ordered_while_the_files_of_an_application_move() {
     let mut world = World::new(74, 2);
     let mut spec = with_files();
     let service = ServiceName::parse("pictures").unwrap();
-    spec.services.push(ServiceSpec {
-        name: service.clone(),
-        ..spec.services[0].clone()
-    });
+    spec.services.push(ServiceSpec { name: service.clone(), ..spec.services[0].clone() });
     let job = deploy_spec(&mut world, &spec);
     world.finish(job);
     let application = ApplicationId(1);
@@ -322,12 +264,7 @@ fn no_backup_is_ordered_while_the_files_of_an_application_move() {
     begin_move(&mut world, NodeId(2));
 
     assert_eq!(world.state.due_backups(world.now), []);
-    let order = Command::OrderBackup(OrderBackup {
-        application,
-        service,
-        task: BackupTask::Make,
-        of: None,
-    });
+    let order = Command::OrderBackup(OrderBackup { application, service, task: BackupTask::Make, of: None });
     let refusal = world.apply(&order).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy);
     record_outcome(&mut world, Err("the disk is full".to_owned()));
@@ -354,16 +291,10 @@ fn recreated_service_inherits_neither_files_nor_password() {
     let job = deploy(&mut world);
     world.finish(job);
     let (application, service) = (ApplicationId(1), with_files().services[0].name.clone());
-    let delete = Command::DeleteService(DeleteService {
-        application,
-        service: service.clone(),
-    });
+    let delete = Command::DeleteService(DeleteService { application, service: service.clone() });
     let refusal = world.apply(&delete).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy, "it is in use");
-    world.deploy_ok(&VersionSpec {
-        services: Vec::new(),
-        ..with_files()
-    });
+    world.deploy_ok(&VersionSpec { services: Vec::new(), ..with_files() });
     world.run_for(10_000);
     world.apply(&delete).unwrap();
 
@@ -389,10 +320,7 @@ fn service_name_cannot_point_to_the_parent_directory() {
     let attach = Command::AttachService(AttachService {
         application: ApplicationId(1),
         name: name.clone(),
-        service: Some(ServiceSpec {
-            name,
-            ..with_files().services[0].clone()
-        }),
+        service: Some(ServiceSpec { name, ..with_files().services[0].clone() }),
         of: None,
     });
 
@@ -407,31 +335,16 @@ fn client_finds_a_service_that_the_current_version_has_left_out() {
     let job = deploy(&mut world);
     world.finish(job);
     let application = ApplicationId(1);
-    world.deploy_ok(&VersionSpec {
-        services: Vec::new(),
-        ..with_files()
-    });
+    world.deploy_ok(&VersionSpec { services: Vec::new(), ..with_files() });
     let data_node = world.state.applications()[&application].data_node.unwrap();
 
-    let client = world
-        .state
-        .one_off_client(application, ClientPurpose::Files, InstanceId(99), &[]);
+    let client = world.state.one_off_client(application, ClientPurpose::Files, InstanceId(99), &[]);
     let (node, client) = client.unwrap();
 
-    assert_eq!(
-        (node, client.directories),
-        (data_node, vec!["uploads".to_owned()])
-    );
+    assert_eq!((node, client.directories), (data_node, vec!["uploads".to_owned()]));
     assert!(client.services.contains_key("uploads"));
-    let elsewhere = world.state.one_off_client(
-        application,
-        ClientPurpose::Files,
-        InstanceId(99),
-        &[data_node],
-    );
+    let elsewhere = world.state.one_off_client(application, ClientPurpose::Files, InstanceId(99), &[data_node]);
     assert_eq!(elsewhere.unwrap_err().code, RejectionCode::NotOffered);
-    let command = world
-        .state
-        .one_off((application, None), None, InstanceId(99), &[]);
+    let command = world.state.one_off((application, None), None, InstanceId(99), &[]);
     assert!(command.unwrap().1.directories.is_empty());
 }

@@ -6,23 +6,18 @@ use common::digest::Digest;
 use common::id::{ApplicationId, ApplicationName, JobId};
 use common::job::{JobState, StepName};
 use pacemaker_core::command::{
-    AbortJob, Command, DeleteApplication, DeleteWithoutBackup, ExpireFinalBackups, RecordServices,
-    RejectionCode,
+    AbortJob, Command, DeleteApplication, DeleteWithoutBackup, ExpireFinalBackups, RecordServices, RejectionCode,
 };
 use pacemaker_core::data::BackupTask;
 use pacemaker_core::limits::VERSIONS_PER_APPLICATION_MAX;
 use pacemaker_core::records::backups::BackupLocation;
 
-use super::backups::{
-    WEEK, apply_as, back_up, numbers, order_task, record_outcome, service, world,
-};
+use super::backups::{WEEK, apply_as, back_up, numbers, order_task, record_outcome, service, world};
 use super::files::{deploy_spec, with_files};
 use super::job_of;
 use crate::world::World;
 
-const HELLO: DeleteApplication = DeleteApplication {
-    application: ApplicationId(1),
-};
+const HELLO: DeleteApplication = DeleteApplication { application: ApplicationId(1) };
 
 /// Begins to delete the application, and returns the job and the order of its backup.
 fn delete(world: &mut World) -> (JobId, u64) {
@@ -32,22 +27,14 @@ fn delete(world: &mut World) -> (JobId, u64) {
 }
 
 fn finish_deletion(world: &mut World, job: JobId) {
-    world.eventually("its services are removed", 60_000, |world| {
-        world.state.waits_for_services(job)
-    });
+    world.eventually("its services are removed", 60_000, |world| world.state.waits_for_services(job));
     let credentials = ServiceCredentials::new();
-    world
-        .apply(&Command::RecordServices(RecordServices {
-            job,
-            credentials,
-        }))
-        .unwrap();
+    world.apply(&Command::RecordServices(RecordServices { job, credentials })).unwrap();
     assert_eq!(world.finish(job).state, JobState::Succeeded);
 }
 
 fn delete_without_backup(world: &mut World, application: ApplicationId) {
-    let command =
-        Command::DeleteWithoutBackup(DeleteWithoutBackup(DeleteApplication { application }));
+    let command = Command::DeleteWithoutBackup(DeleteWithoutBackup(DeleteApplication { application }));
     let job = job_of(&apply_as(world, command, Some("laura")).unwrap());
     finish_deletion(world, job);
 }
@@ -68,12 +55,7 @@ fn final_backup_goes_only_to_the_same_name_even_after_a_second_deletion() {
     back_up(&mut world, None);
     let (job, order) = delete(&mut world);
     world.run_for(5_000);
-    assert!(
-        world.state.applications()[&ApplicationId(1)]
-            .current
-            .is_some(),
-        "it runs until the backup is made"
-    );
+    assert!(world.state.applications()[&ApplicationId(1)].current.is_some(), "it runs until the backup is made");
 
     record_outcome(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
     finish_deletion(&mut world, job);
@@ -110,18 +92,12 @@ fn nothing_is_deleted_if_the_final_backup_fails_or_is_aborted() {
     let (failed, order) = delete(&mut world);
     record_outcome(&mut world, order, Err("the disk is full".to_owned()));
     let (aborted, order) = delete(&mut world);
-    world
-        .apply(&Command::AbortJob(AbortJob { job: aborted }))
-        .unwrap();
+    world.apply(&Command::AbortJob(AbortJob { job: aborted })).unwrap();
     record_outcome(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
 
     let failure = world.job(failed).failure.clone().unwrap();
     assert_eq!(failure.step, StepName::BackUp);
-    assert!(
-        failure
-            .message
-            .contains("the disk is full. To delete `hello` anyway, add `--no-backup`")
-    );
+    assert!(failure.message.contains("the disk is full. To delete `hello` anyway, add `--no-backup`"));
     assert_eq!(world.job(aborted).state, JobState::Aborted);
     assert_eq!(world.state.routes().routes, routes);
 }
@@ -132,11 +108,7 @@ fn backups_before_imports_only_displace_each_other() {
     back_up(&mut world, None);
 
     for _ in 0..9 {
-        let order = order_task(
-            &mut world,
-            BackupTask::MakeFor(BackupReason::Import),
-            Some("laura"),
-        );
+        let order = order_task(&mut world, BackupTask::MakeFor(BackupReason::Import), Some("laura"));
         record_outcome(&mut world, order, Ok(Some(BackupLocation::Pacemakers)));
     }
 

@@ -11,33 +11,19 @@ use super::hello;
 fn failed_deployment_says_where_its_log_is() {
     let mut world = World::new(71, 2);
     let first = world.deploy_ok(&hello(1));
-    let (job, target) = world
-        .deploy(&hello(1), Behaviour::FailsToStart, true)
-        .unwrap();
+    let (job, target) = world.deploy(&hello(1), Behaviour::FailsToStart, true).unwrap();
     let failed = world.finish(job).failure.unwrap().instance.unwrap();
     let node = world.state.log_node(failed).unwrap();
 
-    world.eventually("its instance is gone", 10_000, |world| {
-        !world.state.instances().contains_key(&failed)
-    });
+    world.eventually("its instance is gone", 10_000, |world| !world.state.instances().contains_key(&failed));
 
     assert_eq!(world.state.log_node(failed), Some(node));
-    let view = world
-        .state
-        .application_view(
-            first.application,
-            common::public_url::RouterPorts::plain(80),
-        )
-        .unwrap();
+    let view = world.state.application_view(first.application, common::public_url::RouterPorts::plain(80)).unwrap();
     let gone = view.gone.last().unwrap();
     assert_eq!((gone.id, gone.version), (failed, target.version));
-    let reason = world
-        .state
-        .explain_application(first.application, &world.reports)
-        .unwrap();
+    let reason = world.state.explain_application(first.application, &world.reports).unwrap();
     let text = reason.lines.join("\n");
-    let command =
-        format!("| last words\n`pm logs hello --instance {failed}` shows the complete output");
+    let command = format!("| last words\n`pm logs hello --instance {failed}` shows the complete output");
     assert!(text.contains(&command), "{text}");
 }
 
@@ -47,10 +33,8 @@ fn only_the_last_instances_are_remembered() {
     let target = world.deploy_ok(&hello(1));
     let web = "web".parse::<common::id::InstanceTypeName>().unwrap();
     let scale = |world: &mut World, quantity: u32| {
-        let command = Command::Scale(Scale {
-            application: target.application,
-            quantities: [(web.clone(), quantity)].into(),
-        });
+        let command =
+            Command::Scale(Scale { application: target.application, quantities: [(web.clone(), quantity)].into() });
         world.apply(&command).unwrap();
         world.eventually("it is scaled", 60_000, |world| {
             let instances = world.state.instances();
@@ -81,9 +65,7 @@ fn nodes_that_hold_logs_are_notified_of_a_deletion() {
     assert_eq!(before.deleted_applications, []);
 
     let application = target.application;
-    let outcome = world.apply(&Command::DeleteApplication(DeleteApplication {
-        application,
-    }));
+    let outcome = world.apply(&Command::DeleteApplication(DeleteApplication { application }));
     let job = super::job_of(&outcome.unwrap());
     world.finish(job);
 

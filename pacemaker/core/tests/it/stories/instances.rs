@@ -7,8 +7,7 @@ use common::id::InstanceTypeName;
 use common::instance::InstanceState;
 use common::job::JobState;
 use pacemaker_core::command::{
-    Command, DeregisterVersion, Outcome, PromoteVersion, RegisterNode, RejectionCode, Scale,
-    StartVersion, StopVersion,
+    Command, DeregisterVersion, Outcome, PromoteVersion, RegisterNode, RejectionCode, Scale, StartVersion, StopVersion,
 };
 
 use crate::world::{SETTINGS, World};
@@ -23,22 +22,10 @@ fn version_is_started_stopped_and_deregistered_by_hand() {
     world.run_for(SETTINGS.watch_window.0 + 3_000);
 
     for (command, state) in [
-        (
-            Command::StartVersion(StartVersion(first)),
-            VersionState::Running,
-        ),
-        (
-            Command::StopVersion(StopVersion(first)),
-            VersionState::Ready,
-        ),
-        (
-            Command::DeregisterVersion(DeregisterVersion(first)),
-            VersionState::Prepared,
-        ),
-        (
-            Command::StartVersion(StartVersion(first)),
-            VersionState::Running,
-        ),
+        (Command::StartVersion(StartVersion(first)), VersionState::Running),
+        (Command::StopVersion(StopVersion(first)), VersionState::Ready),
+        (Command::DeregisterVersion(DeregisterVersion(first)), VersionState::Prepared),
+        (Command::StartVersion(StartVersion(first)), VersionState::Running),
     ] {
         let outcome = world.apply(&command).unwrap();
         let job = world.finish(job_of(&outcome));
@@ -95,10 +82,7 @@ fn lost_node_moves_its_instances_and_gets_none_back() {
     world.eventually("both run elsewhere", 20_000, |world| {
         let table = world.state.routes();
         let backends = &table.lookup(MAIN).unwrap().backends;
-        backends.len() == 2
-            && backends
-                .iter()
-                .all(|backend| world.state.instances()[&backend.instance].node != lost)
+        backends.len() == 2 && backends.iter().all(|backend| world.state.instances()[&backend.instance].node != lost)
     });
     world.hearts.get_mut(&lost).unwrap().is_connected = true;
     world.routers.get_mut(&lost).unwrap().is_connected = true;
@@ -119,21 +103,13 @@ fn unresponsive_only_node_keeps_its_routes_and_instances() {
 
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.eventually("the instances are lost", 10_000, |world| {
-        world
-            .state
-            .instances()
-            .values()
-            .all(|instance| instance.seen.state == InstanceState::Lost)
+        world.state.instances().values().all(|instance| instance.seen.state == InstanceState::Lost)
     });
     assert_eq!(world.state.routes().routes, routes);
     world.hearts.get_mut(&node).unwrap().is_connected = true;
 
     world.eventually("they run again", 10_000, |world| {
-        world
-            .state
-            .instances()
-            .values()
-            .all(|instance| instance.seen.state == InstanceState::Running)
+        world.state.instances().values().all(|instance| instance.seen.state == InstanceState::Running)
     });
     assert_eq!(world.state.routes().routes, routes);
     assert_eq!(world.state.instances().len(), 2);
@@ -162,9 +138,7 @@ fn node_that_registers_again_is_the_same_node_and_its_routes_follow_its_address(
     let mut description = world.state.nodes()[0].description.clone();
     description.address = "10.9.9.9".parse().unwrap();
 
-    let outcome = world
-        .apply(&Command::RegisterNode(RegisterNode { description }))
-        .unwrap();
+    let outcome = world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
 
     assert_eq!(outcome, Outcome::Node(world.state.nodes()[0].id));
     let table = world.state.routes();

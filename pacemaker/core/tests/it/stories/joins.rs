@@ -10,8 +10,8 @@ use common::protocol::ProtocolVersion;
 use common::time::{Span, Timestamp};
 use pacemaker_core::State;
 use pacemaker_core::command::{
-    AdoptProtocol, ApplyContext, ChangeIsolation, Command, CreateJoinToken, DescribeNode,
-    InitializeCluster, JoinNode, JoinTokenRecord, Outcome, Rejection, RejectionCode, RemoveNode,
+    AdoptProtocol, ApplyContext, ChangeIsolation, Command, CreateJoinToken, DescribeNode, InitializeCluster, JoinNode,
+    JoinTokenRecord, Outcome, Rejection, RejectionCode, RemoveNode,
 };
 use serde_json::json;
 
@@ -29,11 +29,7 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        let mut cluster = Self {
-            state: State::default(),
-            now: START,
-            index: 0,
-        };
+        let mut cluster = Self { state: State::default(), now: START, index: 0 };
         let outcome = cluster.apply(&Command::InitializeCluster(InitializeCluster {
             closes_ports: true,
             isolates: true,
@@ -47,11 +43,7 @@ impl Cluster {
                     roles: BTreeSet::from([Role::Heart]),
                     expires: START.after(Span(1_000)),
                 },
-                JoinTokenRecord {
-                    hash: hash("expired"),
-                    roles: BTreeSet::from([Role::Heart]),
-                    expires: START,
-                },
+                JoinTokenRecord { hash: hash("expired"), roles: BTreeSet::from([Role::Heart]), expires: START },
             ],
             founder: Some(node(1, &[Role::Pacemaker, Role::Heart])),
         }));
@@ -61,26 +53,19 @@ impl Cluster {
 
     fn apply(&mut self, command: &Command) -> Result<Outcome, Rejection> {
         self.index += 1;
-        let ctx = ApplyContext {
-            now: self.now,
-            index: Generation(self.index),
-        };
+        let ctx = ApplyContext { now: self.now, index: Generation(self.index) };
         let outcome = self.state.apply(command, &ctx);
         assert_eq!(self.state.invariants(), Vec::<String>::new());
         outcome
     }
 
     fn join(&mut self, secret: &str, number: u64, roles: &[Role]) -> Result<Outcome, Rejection> {
-        self.apply(&Command::JoinNode(JoinNode {
-            token: hash(secret),
-            description: node(number, roles),
-        }))
+        self.apply(&Command::JoinNode(JoinNode { token: hash(secret), description: node(number, roles) }))
     }
 
     /// Applies a command as the log stores it.
     fn send(&mut self, command: serde_json::Value) {
-        self.apply(&serde_json::from_value(command).unwrap())
-            .unwrap();
+        self.apply(&serde_json::from_value(command).unwrap()).unwrap();
     }
 
     fn token(&mut self, secret: &str, roles: &[Role]) {
@@ -113,11 +98,9 @@ fn token_admits_one_machine_and_the_join_can_be_retried() {
 #[test]
 fn token_that_is_unknown_expired_or_grants_less_is_refused() {
     let mut cluster = Cluster::new();
-    for (secret, roles) in [
-        ("guessed", &[Role::Heart][..]),
-        ("expired", &[Role::Heart]),
-        ("first", &[Role::Heart, Role::Pacemaker]),
-    ] {
+    for (secret, roles) in
+        [("guessed", &[Role::Heart][..]), ("expired", &[Role::Heart]), ("first", &[Role::Heart, Role::Pacemaker])]
+    {
         let refusal = cluster.join(secret, 2, roles);
         assert_eq!(code(refusal), RejectionCode::TokenRefused, "{secret}");
     }
@@ -131,9 +114,7 @@ fn token_that_is_unknown_expired_or_grants_less_is_refused() {
 fn token_lifetime_is_correct_even_if_log_time_is_ahead() {
     let mut cluster = Cluster::new();
     let protocol = ProtocolVersion::CURRENT;
-    cluster
-        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
-        .unwrap();
+    cluster.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     // By the clocks on the wall it is an hour earlier.
     cluster.now = START.after(Span::seconds(3_600));
     let token = Command::CreateJoinToken(CreateJoinToken {
@@ -172,10 +153,8 @@ fn node_never_does_more_than_its_token_granted() {
         description: node(2, &[Role::Heart, Role::Pacemaker]),
     }));
     assert_eq!(code(greedy), RejectionCode::TokenRefused);
-    let spoofed = cluster.apply(&Command::DescribeNode(DescribeNode {
-        node: NodeId(2),
-        description: node(1, &[Role::Heart]),
-    }));
+    let spoofed =
+        cluster.apply(&Command::DescribeNode(DescribeNode { node: NodeId(2), description: node(1, &[Role::Heart]) }));
     assert_eq!(code(spoofed), RejectionCode::Invalid);
 }
 
@@ -183,20 +162,13 @@ fn node_never_does_more_than_its_token_granted() {
 fn removed_node_is_refused_and_its_id_is_not_reused() {
     let mut cluster = Cluster::new();
     cluster.join("first", 2, &[Role::Heart]).unwrap();
-    cluster
-        .apply(&Command::RemoveNode(RemoveNode {
-            node: NodeId(2),
-            loses_data: false,
-        }))
-        .unwrap();
+    cluster.apply(&Command::RemoveNode(RemoveNode { node: NodeId(2), loses_data: false })).unwrap();
 
     assert!(!cluster.state.is_node(NodeId(2)));
     let again = cluster.join("first", 2, &[Role::Heart]);
     assert_eq!(code(again), RejectionCode::TokenRefused);
-    let described = cluster.apply(&Command::DescribeNode(DescribeNode {
-        node: NodeId(2),
-        description: node(2, &[Role::Heart]),
-    }));
+    let described =
+        cluster.apply(&Command::DescribeNode(DescribeNode { node: NodeId(2), description: node(2, &[Role::Heart]) }));
     assert_eq!(code(described), RejectionCode::NodeNotFound);
 
     cluster.token("second", &[Role::Heart]);
@@ -213,10 +185,7 @@ fn joining_with_the_key_of_another_node_is_refused() {
 
     assert_eq!(code(thief), RejectionCode::Invalid);
     // The token is not used up by that.
-    assert_eq!(
-        cluster.join("second", 2, &[Role::Heart]),
-        Ok(Outcome::Node(NodeId(2)))
-    );
+    assert_eq!(cluster.join("second", 2, &[Role::Heart]), Ok(Outcome::Node(NodeId(2))));
 }
 
 #[test]
@@ -269,9 +238,7 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
     cluster.send(json!({ "AdoptRelease": { "release": 4 } }));
     for number in [2, 3] {
         cluster.token(&number.to_string(), &[Role::Router]);
-        cluster
-            .join(&number.to_string(), number, &[Role::Router])
-            .unwrap();
+        cluster.join(&number.to_string(), number, &[Role::Router]).unwrap();
         cluster.send(json!({ "SetPublicAddresses": { "node": number, "addresses": [format!("203.0.113.{number}")] } }));
     }
     let zone = json!({ "provider": { "hetzner": {} }, "secret": "" });
@@ -283,12 +250,7 @@ fn address_records_follow_the_routers_but_the_last_one_stays() {
         Some(format!("{} {}", change.address, change.is_wanted))
     };
     attempt(&mut cluster, Some("the token has expired"));
-    assert!(
-        cluster.state.alerts(START)[0]
-            .notification
-            .text
-            .contains("has expired")
-    );
+    assert!(cluster.state.alerts(START)[0].notification.text.contains("has expired"));
     assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.2 true");
     assert_eq!(attempt(&mut cluster, None).unwrap(), "203.0.113.3 true");
     assert!(cluster.state.alerts(START).is_empty());
@@ -317,23 +279,14 @@ fn second_refusal_of_a_certificate_is_an_alert() {
 fn cluster_whose_founder_cannot_isolate_asks_for_a_choice() {
     let mut cluster = Cluster::new();
     let protocol = ProtocolVersion::CURRENT;
-    cluster
-        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
-        .unwrap();
-    let switch = |is_on| {
-        Command::ChangeIsolation(ChangeIsolation {
-            change: IsolationChange::Switch { is_on },
-        })
-    };
+    cluster.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
+    let switch = |is_on| Command::ChangeIsolation(ChangeIsolation { change: IsolationChange::Switch { is_on } });
 
     let undecided = cluster.state.isolation_problems();
     let refused = cluster.apply(&switch(true)).unwrap_err();
     cluster.apply(&switch(false)).unwrap();
 
-    assert!(
-        undecided[0].contains("`pm cluster isolate`"),
-        "{undecided:?}"
-    );
+    assert!(undecided[0].contains("`pm cluster isolate`"), "{undecided:?}");
     assert!(refused.message.contains("a node needs"), "{refused:?}");
     assert_eq!(cluster.state.isolation_problems(), Vec::<String>::new());
 }

@@ -41,21 +41,14 @@ fn live_processes(world: &World) -> BTreeSet<(NodeId, VersionNumber, u32)> {
 }
 
 /// Checks that new processes of a version replace those from `before`, all on one node and with the kept path.
-fn assert_replaced(
-    world: &mut World,
-    before: &BTreeSet<(NodeId, VersionNumber, u32)>,
-    version: u64,
-) {
+fn assert_replaced(world: &mut World, before: &BTreeSet<(NodeId, VersionNumber, u32)>, version: u64) {
     world.run_for(120_000);
     let now = live_processes(world);
     assert_eq!(now.len(), before.len(), "{now:?}");
     assert!(now.is_disjoint(before), "{now:?}");
     let node = world.state.applications()[&APPLICATION].data_node.unwrap();
     assert!(before.iter().any(|one| one.0 == node));
-    assert!(
-        now.iter().all(|one| (one.0, one.1.0) == (node, version)),
-        "{now:?}"
-    );
+    assert!(now.iter().all(|one| (one.0, one.1.0) == (node, version)), "{now:?}");
     let processes = world.hearts[&node].processes.values();
     for process in processes.filter(|one| one.is_alive) {
         let keep = process.assigned.keep.as_ref().unwrap();
@@ -95,9 +88,7 @@ fn the_previous_version_keeps_the_path_after_a_rollback() {
     make_service(&mut world, job);
     world.finish(job);
 
-    let rollback = Command::Rollback(Rollback {
-        application: APPLICATION,
-    });
+    let rollback = Command::Rollback(Rollback { application: APPLICATION });
     let job = job_of(&world.apply(&rollback).unwrap());
 
     assert_eq!(world.finish(job).state, JobState::Succeeded);

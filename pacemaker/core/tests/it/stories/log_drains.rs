@@ -44,10 +44,7 @@ fn a_drain_reaches_the_nodes_of_its_application_until_either_is_removed() {
     world.deploy_ok(&hello(2));
     assert_eq!(drains_of_hearts(&mut world), [2, 2]);
 
-    let remove = Command::RemoveLogDrain(RemoveLogDrain {
-        application,
-        drain: FIRST,
-    });
+    let remove = Command::RemoveLogDrain(RemoveLogDrain { application, drain: FIRST });
     world.apply(&remove).unwrap();
     assert_eq!(drains_of_hearts(&mut world), [1, 1]);
     let delete = Command::DeleteApplication(DeleteApplication { application });
@@ -78,10 +75,7 @@ fn reports_add_up_and_a_drain_that_keeps_failing_on_one_node_is_an_alert() {
         let status = LogDrainStatus {
             lost_bytes: 10,
             failures,
-            last_error: Some(LogDrainError {
-                at: world.now,
-                message: format!("error of {node}"),
-            }),
+            last_error: Some(LogDrainError { at: world.now, message: format!("error of {node}") }),
             ..LogDrainStatus::default()
         };
         let heart = world.reports.hearts.get_mut(&NodeId(node)).unwrap();
@@ -94,10 +88,7 @@ fn reports_add_up_and_a_drain_that_keeps_failing_on_one_node_is_an_alert() {
 
     let drain = &world.state.log_drains(application)[0];
     let view = world.state.log_drain_view(drain, &world.reports);
-    assert_eq!(
-        (view.status.lost_bytes, view.silent_nodes),
-        (20, vec![NodeId(3)])
-    );
+    assert_eq!((view.status.lost_bytes, view.silent_nodes), (20, vec![NodeId(3)]));
     let message = &alerts[0].notification;
     assert!(message.text.contains("error of 1"), "{message:?}");
     assert!(!world.state.is_undecided(&message.cause, &BTreeSet::new()));

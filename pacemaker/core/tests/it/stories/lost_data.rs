@@ -12,8 +12,8 @@ use common::manifest::service::{FILESYSTEM, POSTGRES};
 use common::node::Role;
 use common::secret::Hidden;
 use pacemaker_core::command::{
-    Command, DrainNode, MakeServer, OrderBackup, ReadmitNode, RecordBackup, RecordServices,
-    RegisterNode, RejectionCode, RemoveNode, RenewServices, StartEmpty,
+    Command, DrainNode, MakeServer, OrderBackup, ReadmitNode, RecordBackup, RecordServices, RegisterNode,
+    RejectionCode, RemoveNode, RenewServices, StartEmpty,
 };
 use pacemaker_core::data::BackupTask;
 use pacemaker_core::instances::ClientPurpose;
@@ -63,10 +63,7 @@ pub(super) fn lead_for(world: &mut World, milliseconds: u64) {
     let end = world.now.after(common::time::Span(milliseconds));
     while world.now < end {
         for application in world.state.maybe_outdated(Generation(0)) {
-            let renew = Command::RenewServices(RenewServices {
-                application,
-                rotate: None,
-            });
+            let renew = Command::RenewServices(RenewServices { application, rotate: None });
             // Busy while a job is under way.
             drop(world.apply(&renew));
         }
@@ -137,17 +134,11 @@ pub(super) fn lose_node(world: &mut World, spec: &VersionSpec) -> NodeId {
 }
 
 pub(super) fn order_task(world: &mut World, task: BackupTask) {
-    let command = Command::OrderBackup(OrderBackup {
-        application: SHOP,
-        service: name(),
-        task,
-        of: None,
-    });
+    let command = Command::OrderBackup(OrderBackup { application: SHOP, service: name(), task, of: None });
     world.apply(&command).unwrap();
 }
 
-pub(super) type Outcome =
-    Result<Option<(common::assignment::PackageReference, BackupLocation)>, String>;
+pub(super) type Outcome = Result<Option<(common::assignment::PackageReference, BackupLocation)>, String>;
 
 /// Notes what came of the order that stands.
 pub(super) fn record_outcome(world: &mut World, outcome: Outcome) {
@@ -167,19 +158,13 @@ pub(super) fn record_outcome(world: &mut World, outcome: Outcome) {
 pub(super) fn runs_on(world: &World, application: ApplicationId) -> Vec<NodeId> {
     let instances = world.state.instances().values();
     let running = instances.filter(|one| one.seen.state == InstanceState::Running);
-    running
-        .filter(|one| one.application == application)
-        .map(|one| one.node)
-        .collect()
+    running.filter(|one| one.application == application).map(|one| one.node).collect()
 }
 
 /// The data is missing, and whoever looks is told so with the ways out.
 fn assert_data_missing(world: &mut World, spec: &VersionSpec) {
     let [problem] = &world.state.problems_of_data()[..] else {
-        panic!(
-            "one service is missing: {:?}",
-            world.state.problems_of_data()
-        );
+        panic!("one service is missing: {:?}", world.state.problems_of_data());
     };
     for remedy in ["pm service restore hello db", "--empty", "pm node readmit"] {
         assert!(problem.contains(remedy), "{problem}");
@@ -202,10 +187,7 @@ fn application_that_lost_its_directory_waits_until_a_user_starts_it_empty() {
     lead_for(&mut world, 5_000);
     assert_eq!(runs_on(&world, SHOP), [], "a new node changes nothing");
 
-    let empty = Command::StartEmpty(StartEmpty {
-        application: SHOP,
-        service: name(),
-    });
+    let empty = Command::StartEmpty(StartEmpty { application: SHOP, service: name() });
     world.apply(&empty).unwrap();
     lead_for(&mut world, 5_000);
 
@@ -275,30 +257,19 @@ fn lost_database_is_restored_first_and_the_application_then_gets_its_address() {
 
     order_task(&mut world, BackupTask::Restore(None));
     let due = world.state.wanted_backups().remove(0);
-    assert!(
-        world
-            .state
-            .blocker_of(&due)
-            .unwrap()
-            .contains("is starting")
-    );
+    assert!(world.state.blocker_of(&due).unwrap().contains("is starting"));
     lead_for(&mut world, 10_000);
     assert_ne!(runs_on(&world, server), [lost_node]);
     assert_eq!(world.state.blocker_of(&due), None);
     assert_eq!(world.state.applications()[&SHOP].versions.len(), 1);
     assert!(world.state.problems_of_data()[0].contains("pm job follow"));
-    let client = world
-        .state
-        .one_off_client(SHOP, ClientPurpose::Database, InstanceId(99), &[]);
+    let client = world.state.one_off_client(SHOP, ClientPurpose::Database, InstanceId(99), &[]);
     let address = client.unwrap().1.services["db"].reveal()["forwarded"].clone();
 
     record_outcome(&mut world, Ok(None));
     lead_for(&mut world, 10_000);
 
     let current = world.state.applications()[&SHOP].current_version().unwrap();
-    assert_eq!(
-        current.credentials.as_ref().unwrap()["db"].reveal()["hostname"],
-        address["hostname"]
-    );
+    assert_eq!(current.credentials.as_ref().unwrap()["db"].reveal()["hostname"], address["hostname"]);
     assert_eq!(world.state.applications()[&SHOP].job, None);
 }

@@ -29,10 +29,7 @@ fn hostname_belongs_to_one_application() {
     world.deploy_ok(&version_spec("two", vec![type_with("*.example.com")]));
     let table = world.state.routes();
     assert_eq!(table.lookup("example.com").unwrap().application_name, "one");
-    assert_eq!(
-        table.lookup("a.example.com").unwrap().application_name,
-        "two"
-    );
+    assert_eq!(table.lookup("a.example.com").unwrap().application_name, "two");
 }
 
 #[test]
@@ -53,11 +50,7 @@ fn generated_hostnames_are_reserved_before_their_application_is_deployed() {
         let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
         assert_eq!(refusal.code, RejectionCode::HostnameTaken, "{taken}");
     }
-    for free in [
-        "one.cluster.test",
-        "www.one.cluster.test",
-        "m.one.default.cluster.test",
-    ] {
+    for free in ["one.cluster.test", "www.one.cluster.test", "m.one.default.cluster.test"] {
         world.deploy_ok(&version_spec("one", vec![type_with(free)]));
     }
     // What was claimed before there was this rule stays.
@@ -122,20 +115,11 @@ fn explanation_names_the_router_that_is_waited_for() {
     world.run_for(5_000);
 
     let by_job = world.state.explain_job(job, &world.reports).unwrap();
-    let by_application = world
-        .state
-        .explain_application(target.application, &world.reports)
-        .unwrap();
+    let by_application = world.state.explain_application(target.application, &world.reports).unwrap();
 
     let line = format!("waiting for the router of node {router} (node1) to acknowledge");
     for explanation in [by_job, by_application] {
-        assert!(
-            explanation
-                .lines
-                .iter()
-                .any(|other| other.starts_with(&line)),
-            "{explanation:#?}"
-        );
+        assert!(explanation.lines.iter().any(|other| other.starts_with(&line)), "{explanation:#?}");
     }
 }
 
@@ -148,23 +132,11 @@ fn explanation_of_a_missing_instance_goes_node_by_node() {
     world.hearts.get_mut(&node).unwrap().is_connected = false;
     world.run_for(3_000);
 
-    let explanation = world
-        .state
-        .explain_application(target.application, &world.reports)
-        .unwrap();
+    let explanation = world.state.explain_application(target.application, &world.reports).unwrap();
 
-    assert!(
-        explanation
-            .lines
-            .iter()
-            .any(|line| line == "node 1 (node1) is silent"),
-        "{explanation:#?}"
-    );
+    assert!(explanation.lines.iter().any(|line| line == "node 1 (node1) is silent"), "{explanation:#?}");
     let (instance, _) = world.state.instances().first_key_value().unwrap();
-    let explanation = world
-        .state
-        .explain_instance(*instance, &world.reports)
-        .unwrap();
+    let explanation = world.state.explain_instance(*instance, &world.reports).unwrap();
     assert!(explanation.summary.contains("is lost"), "{explanation:#?}");
 }
 
@@ -177,15 +149,9 @@ fn explanation_of_many_instances_stays_short() {
     }
     world.run_for(10_000);
 
-    let explanation = world
-        .state
-        .explain_application(target.application, &world.reports)
-        .unwrap();
+    let explanation = world.state.explain_application(target.application, &world.reports).unwrap();
 
     let text = explanation.lines.join("\n");
-    assert!(
-        text.contains(" more instances of `web`: `pm why instance:"),
-        "{text}"
-    );
+    assert!(text.contains(" more instances of `web`: `pm why instance:"), "{text}");
     assert!(explanation.lines.len() < 30, "{text}");
 }

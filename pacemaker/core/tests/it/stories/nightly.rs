@@ -85,18 +85,10 @@ fn services_are_backed_up_after_ten_minutes_and_then_at_night_at_different_times
     world.now = first;
     for (application, service) in world.state.due_nightly(first, 0) {
         world
-            .apply(&Command::OrderBackup(OrderBackup {
-                application,
-                service,
-                task: BackupTask::Make,
-                of: None,
-            }))
+            .apply(&Command::OrderBackup(OrderBackup { application, service, task: BackupTask::Make, of: None }))
             .unwrap();
         let package = world.upload("first");
-        super::lost_data::record_outcome(
-            &mut world,
-            Ok(Some((package, BackupLocation::Pacemakers))),
-        );
+        super::lost_data::record_outcome(&mut world, Ok(Some((package, BackupLocation::Pacemakers))));
     }
     let times = (1..=4).map(|id| next_due(&world, ApplicationId(id), 7_200).unwrap());
     let times: BTreeSet<Timestamp> = times.collect();
@@ -120,11 +112,7 @@ fn nightly_backup_is_made_once_a_day_until_it_is_turned_off() {
 
     back_up(&mut world, None);
     let second = next_due(&world, application, 0).unwrap();
-    let off = Command::PlanBackups(PlanBackups {
-        application,
-        service: service(),
-        plan: None,
-    });
+    let off = Command::PlanBackups(PlanBackups { application, service: service(), plan: None });
     world.apply(&off).unwrap();
 
     assert!(second.since(first).0.abs_diff(DAY) <= MINUTE);
@@ -144,10 +132,7 @@ fn failed_backup_is_retried_in_an_hour_or_the_next_night_if_it_did_not_fit() {
         record_outcome(&mut world, order, Err(reason.to_owned()));
 
         let next = next_due(&world, ApplicationId(1), 0).unwrap();
-        assert!(
-            next.since(failed).0.abs_diff(delay) <= 2 * MINUTE,
-            "{reason}"
-        );
+        assert!(next.since(failed).0.abs_diff(delay) <= 2 * MINUTE, "{reason}");
     }
 }
 
@@ -162,16 +147,10 @@ fn freeing_space_deletes_old_nightly_backups_but_not_the_newest_or_manual_ones()
         commands.iter().map(|command| command.number).collect()
     };
 
-    let usage = world
-        .state
-        .nightly_usage(ApplicationId(1), &service())
-        .unwrap();
+    let usage = world.state.nightly_usage(ApplicationId(1), &service()).unwrap();
 
     assert_eq!((usage.total, usage.reserved, usage.budget(79)), (21, 0, 25));
-    assert_eq!(
-        [surplus(0), surplus(7), surplus(1_000)],
-        [vec![], vec![1], vec![1, 3]]
-    );
+    assert_eq!([surplus(0), surplus(7), surplus(1_000)], [vec![], vec![1], vec![1, 3]]);
 }
 
 #[test]
@@ -204,10 +183,7 @@ fn failed_test_is_a_problem_and_keeps_the_last_good_backup_until_one_succeeds() 
 
     assert_eq!(numbers(&world), [1, 3, 4, 5, 6, 7, 8, 9]);
     let problems = world.state.problems_of_backups(world.now);
-    assert!(
-        problems[0].contains("could not be restored in a test: a table is missing"),
-        "{problems:?}"
-    );
+    assert!(problems[0].contains("could not be restored in a test: a table is missing"), "{problems:?}");
     assert_eq!(due_test(&world), None);
     advance(&mut world, 6 * HOUR);
     record_test(&mut world, None);

@@ -21,9 +21,7 @@ fn drained_node_ends_empty_and_serves_until_its_replacements_do() {
     world.deploy_ok(&hello(4));
     let node = first_node(&world);
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
     assert_eq!(world.state.node(node).unwrap().state, NodeState::Draining);
     world.eventually("the node is empty", 20_000, |world| {
         assert!(backends(world).len() >= 4, "fewer are routed than before");
@@ -32,12 +30,7 @@ fn drained_node_ends_empty_and_serves_until_its_replacements_do() {
     assert!(world.hearts[&node].processes.is_empty());
     assert_eq!(world.state.instances().len(), 4);
 
-    world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap();
+    world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap();
     assert!(!world.state.is_node(node));
 }
 
@@ -45,24 +38,12 @@ fn drained_node_ends_empty_and_serves_until_its_replacements_do() {
 fn router_that_serves_is_drained_before_it_is_removed() {
     let mut world = World::new(65, 2);
     let node = first_node(&world);
-    let refusal = world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap_err();
+    let refusal = world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy);
     assert!(refusal.message.contains("pm node drain"), "{refusal}");
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node }))
-        .unwrap();
-    world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
+    world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap();
 }
 
 #[test]
@@ -72,13 +53,9 @@ fn undrained_node_keeps_what_still_runs_there() {
     let before: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
     let node = first_node(&world);
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
     world.run_leader();
-    world
-        .apply(&Command::UndrainNode(UndrainNode { node }))
-        .unwrap();
+    world.apply(&Command::UndrainNode(UndrainNode { node })).unwrap();
     world.run_for(5_000);
 
     let after: BTreeSet<InstanceId> = world.state.instances().keys().copied().collect();
@@ -93,25 +70,18 @@ fn impossible_drain_keeps_the_instances_and_reports_why() {
     let node = first_node(&world);
     let before = world.state.routes();
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
     world.run_for(5_000);
 
     assert_eq!(world.state.routes(), before);
-    let reason = world
-        .state
-        .explain_application(target.application, &world.reports)
-        .unwrap();
+    let reason = world.state.explain_application(target.application, &world.reports).unwrap();
     let text = reason.lines.join("\n");
     assert!(text.contains("is being drained"), "{text}");
     assert!(text.contains("no other node can run"), "{text}");
 
     // A second node comes: the drain goes on by itself.
     world.add_node(2, &[Role::Heart, Role::Router]);
-    world.eventually("the node is empty", 20_000, |world| {
-        world.state.instances_on(node) == 0
-    });
+    world.eventually("the node is empty", 20_000, |world| world.state.instances_on(node) == 0);
 }
 
 #[test]
@@ -120,40 +90,20 @@ fn exclusive_type_is_prepared_elsewhere_before_it_stops_on_a_drained_node() {
     world.deploy_ok(&version_spec("hello", vec![exclusive_type("single", 1)]));
     let old = world.state.instances().values().next().unwrap().clone();
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node: old.node }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node: old.node })).unwrap();
     world.eventually("the old one stops", 10_000, |world| {
-        let replacement = world
-            .state
-            .instances()
-            .values()
-            .find(|instance| instance.id != old.id);
-        let is_ready =
-            replacement.is_some_and(|other| other.seen.state == InstanceState::Registered);
-        let is_stopping = world
-            .state
-            .instances()
-            .get(&old.id)
-            .is_none_or(|old| !old.wants_process());
-        assert!(
-            is_ready || !is_stopping,
-            "it stops before the other is ready"
-        );
-        let alive = world
-            .hearts
-            .values()
-            .flat_map(|heart| heart.processes.values())
-            .filter(|process| process.is_alive)
-            .count();
+        let replacement = world.state.instances().values().find(|instance| instance.id != old.id);
+        let is_ready = replacement.is_some_and(|other| other.seen.state == InstanceState::Registered);
+        let is_stopping = world.state.instances().get(&old.id).is_none_or(|old| !old.wants_process());
+        assert!(is_ready || !is_stopping, "it stops before the other is ready");
+        let alive =
+            world.hearts.values().flat_map(|heart| heart.processes.values()).filter(|process| process.is_alive).count();
         assert!(alive <= 1, "it runs twice");
         is_stopping
     });
     world.eventually("the new one runs", 10_000, |world| {
         let instances: Vec<_> = world.state.instances().values().collect();
-        instances.len() == 1
-            && instances[0].node != old.node
-            && instances[0].seen.state == InstanceState::Running
+        instances.len() == 1 && instances[0].node != old.node && instances[0].seen.state == InstanceState::Running
     });
 }
 
@@ -163,34 +113,17 @@ fn node_with_instances_is_removed_only_when_it_is_down() {
     world.deploy_ok(&hello(2));
     let node = first_node(&world);
 
-    let refusal = world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap_err();
+    let refusal = world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy);
 
     silence(&mut world, node);
-    world.eventually("nothing of it is heard", 10_000, |world| {
-        world.state.silent_roles(node).unwrap().len() == 2
-    });
+    world.eventually("nothing of it is heard", 10_000, |world| world.state.silent_roles(node).unwrap().len() == 2);
     assert_eq!(world.state.node(node).unwrap().state, NodeState::Down);
-    world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap();
+    world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap();
     world.eventually("both run elsewhere", 10_000, |world| {
         backends(world).len() == 2 && world.state.instances().len() == 2
     });
-    let refusal = world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap_err();
+    let refusal = world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::NodeNotFound);
 }
 
@@ -200,28 +133,16 @@ fn node_is_not_removed_while_an_exclusive_instance_may_still_run_there() {
     world.deploy_ok(&version_spec("hello", vec![exclusive_type("single", 1)]));
     let node = world.state.instances().values().next().unwrap().node;
     silence(&mut world, node);
-    world.eventually("nothing of it is heard", 10_000, |world| {
-        world.state.silent_roles(node).unwrap().len() == 2
-    });
+    world.eventually("nothing of it is heard", 10_000, |world| world.state.silent_roles(node).unwrap().len() == 2);
     assert_eq!(world.state.node(node).unwrap().state, NodeState::Down);
 
-    let refusal = world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap_err();
+    let refusal = world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::Busy, "{refusal}");
     assert!(refusal.message.contains("exclusive"), "{refusal}");
 
     // The wait begins anew when it is told to go, which is after its requests have drained.
     world.run_for(SETTINGS.drain_limit.0 + 2 * SETTINGS.node_ttl.0 + 300);
-    world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap();
+    world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap();
 }
 
 #[test]
@@ -231,18 +152,12 @@ fn replacement_that_runs_stays_when_the_silent_node_comes_back() {
     let old = world.state.instances().values().next().unwrap().clone();
     silence(&mut world, old.node);
     world.eventually("the replacement runs", 10_000, |world| {
-        let new = world
-            .state
-            .instances()
-            .values()
-            .find(|one| one.id != old.id);
+        let new = world.state.instances().values().find(|one| one.id != old.id);
         new.is_some_and(|new| new.seen.state == InstanceState::Running)
     });
     reconnect(&mut world, old.node);
 
-    world.eventually("one remains", 5_000, |world| {
-        world.state.instances().len() == 1
-    });
+    world.eventually("one remains", 5_000, |world| world.state.instances().len() == 1);
     assert!(!world.state.instances().contains_key(&old.id));
 }
 
@@ -252,16 +167,10 @@ fn returned_instance_stays_when_its_replacement_does_not_run_yet() {
     world.deploy_ok(&hello(1));
     let old = world.state.instances().values().next().unwrap().clone();
     silence(&mut world, old.node);
-    world.eventually("a replacement is placed", 10_000, |world| {
-        world.state.instances().len() == 2
-    });
+    world.eventually("a replacement is placed", 10_000, |world| world.state.instances().len() == 2);
     reconnect(&mut world, old.node);
     // Its heart hears of it and no more: it takes long to lay out.
-    for heart in world
-        .hearts
-        .values_mut()
-        .filter(|heart| heart.node != old.node)
-    {
+    for heart in world.hearts.values_mut().filter(|heart| heart.node != old.node) {
         heart.is_up = false;
     }
     world.eventually("the returned one runs", 900, |world| {
@@ -271,9 +180,7 @@ fn returned_instance_stays_when_its_replacement_does_not_run_yet() {
         heart.is_up = true;
     }
 
-    world.eventually("one remains", 5_000, |world| {
-        world.state.instances().len() == 1
-    });
+    world.eventually("one remains", 5_000, |world| world.state.instances().len() == 1);
     assert!(world.state.instances().contains_key(&old.id));
 }
 
@@ -285,11 +192,7 @@ fn every_node_has_one_ttl_of_grace_after_a_change_of_leader() {
 
     let just_before = world.now.after(Span(SETTINGS.node_ttl.0 - 1));
     let early = plan(&world.state, &world.reports, just_before);
-    let late = plan(
-        &world.state,
-        &world.reports,
-        world.now.after(SETTINGS.node_ttl),
-    );
+    let late = plan(&world.state, &world.reports, world.now.after(SETTINGS.node_ttl));
 
     let marks = |actions: &[Action]| {
         let is_mark = |action: &&Action| matches!(action, Action::MarkSilent { .. });
@@ -306,15 +209,11 @@ fn successful_probes_keep_a_node_alive_only_for_a_limited_time() {
     silence(&mut world, node);
     let since = world.now;
 
-    world.eventually("it is down", 20_000, |world| {
-        world.state.node(node).unwrap().state == NodeState::Down
-    });
+    world.eventually("it is down", 20_000, |world| world.state.node(node).unwrap().state == NodeState::Down);
     let without_probes = world.now.since(since);
 
     reconnect(&mut world, node);
-    world.eventually("it is back", 5_000, |world| {
-        world.state.node(node).unwrap().state == NodeState::Active
-    });
+    world.eventually("it is back", 5_000, |world| world.state.node(node).unwrap().state == NodeState::Active);
     silence(&mut world, node);
     let since = world.now;
     while world.state.node(node).unwrap().state == NodeState::Active {
@@ -324,10 +223,7 @@ fn successful_probes_keep_a_node_alive_only_for_a_limited_time() {
     }
     let with_probes = world.now.since(since);
     assert!(without_probes < Span(2_000), "{without_probes:?}");
-    assert!(
-        Span(9_000) < with_probes && with_probes < Span(11_000),
-        "{with_probes:?}"
-    );
+    assert!(Span(9_000) < with_probes && with_probes < Span(11_000), "{with_probes:?}");
 }
 
 #[test]
@@ -354,11 +250,7 @@ fn first_node(world: &World) -> NodeId {
 fn backends(world: &World) -> Vec<InstanceId> {
     let table = world.state.routes();
     let route = table.lookup(MAIN).unwrap();
-    route
-        .backends
-        .iter()
-        .map(|backend| backend.instance)
-        .collect()
+    route.backends.iter().map(|backend| backend.instance).collect()
 }
 
 pub(super) fn silence(world: &mut World, node: NodeId) {

@@ -23,9 +23,7 @@ pub(super) fn subscribe(world: &mut World, scope: Scope) -> ChannelId {
         scope,
         user: None,
     };
-    world
-        .apply(&Command::AddChannel(AddChannel(subscription.clone())))
-        .unwrap();
+    world.apply(&Command::AddChannel(AddChannel(subscription.clone()))).unwrap();
     world.state.channel_of(&subscription).unwrap()
 }
 
@@ -36,12 +34,7 @@ pub(super) fn record_alerts(world: &mut World) {
     let resolved = known.filter(|cause| active.iter().all(|one| one.notification.cause != **cause));
     let resolved = resolved.filter(|cause| !world.state.is_undecided(cause, &BTreeSet::new()));
     let resolved = resolved.cloned().collect();
-    world
-        .apply(&Command::RecordIncidents(RecordIncidents {
-            present: active,
-            over: resolved,
-        }))
-        .unwrap();
+    world.apply(&Command::RecordIncidents(RecordIncidents { present: active, over: resolved })).unwrap();
 }
 
 pub(super) fn titles(world: &World, channel: ChannelId) -> Vec<String> {
@@ -51,9 +44,7 @@ pub(super) fn titles(world: &World, channel: ChannelId) -> Vec<String> {
 }
 
 pub(super) fn fail_to_deploy(world: &mut World) {
-    let (job, _) = world
-        .deploy(&hello(1), Behaviour::FailsToStart, true)
-        .unwrap();
+    let (job, _) = world.deploy(&hello(1), Behaviour::FailsToStart, true).unwrap();
     world.finish(job);
     record_alerts(world);
 }
@@ -63,9 +54,7 @@ fn failed_deployment_is_reported_once_and_only_to_existing_channels() {
     let mut world = World::new(81, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let early = subscribe(&mut world, Scope::Application(application));
-    let (job, _) = world
-        .deploy(&hello(1), Behaviour::FailsToStart, true)
-        .unwrap();
+    let (job, _) = world.deploy(&hello(1), Behaviour::FailsToStart, true).unwrap();
     world.finish(job);
     world.run_for(100);
     let late = subscribe(&mut world, Scope::Cluster);
@@ -92,18 +81,12 @@ fn an_application_on_a_lost_machine_is_down_until_it_runs_again() {
     let channel = subscribe(&mut world, Scope::Cluster);
 
     for is_connected in [false, true] {
-        world
-            .hearts
-            .values_mut()
-            .for_each(|heart| heart.is_connected = is_connected);
+        world.hearts.values_mut().for_each(|heart| heart.is_connected = is_connected);
         world.run_for(5_000);
         record_alerts(&mut world);
     }
 
-    assert_eq!(
-        titles(&world, channel),
-        ["web is down", "Resolved: web is down"]
-    );
+    assert_eq!(titles(&world, channel), ["web is down", "Resolved: web is down"]);
 }
 
 #[test]
@@ -125,26 +108,13 @@ fn requests_are_reported_if_many_fail_or_most_are_slow() {
     let mut world = World::new(84, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let title = |requests, errors, median_us| {
-        let alert = world.state.traffic_alert(
-            application,
-            Traffic {
-                requests,
-                errors,
-                median_us,
-            },
-        );
+        let alert = world.state.traffic_alert(application, Traffic { requests, errors, median_us });
         alert.map(|alert| alert.notification.title.replace("default/hello: ", ""))
     };
 
     assert_eq!(title(100, 10, 1_000).as_deref(), Some("requests fail"));
-    assert_eq!(
-        title(20, 0, 4_000_000).as_deref(),
-        Some("requests are slow")
-    );
-    assert_eq!(
-        [title(9, 9, 4_000_000), title(1_000, 10, 1_000)],
-        [None, None]
-    );
+    assert_eq!(title(20, 0, 4_000_000).as_deref(), Some("requests are slow"));
+    assert_eq!([title(9, 9, 4_000_000), title(1_000, 10, 1_000)], [None, None]);
 }
 
 #[test]
@@ -154,27 +124,13 @@ fn outage_is_reported_after_a_milder_problem_but_not_the_reverse() {
     let channel = subscribe(&mut world, Scope::Cluster);
 
     for errors in [0, 50, 0, 50] {
-        let traffic = Traffic {
-            requests: 100,
-            errors,
-            median_us: 4_000_000,
-        };
-        let active = world
-            .state
-            .traffic_alert(application, traffic)
-            .into_iter()
-            .collect();
-        let record = RecordIncidents {
-            present: active,
-            over: Vec::new(),
-        };
+        let traffic = Traffic { requests: 100, errors, median_us: 4_000_000 };
+        let active = world.state.traffic_alert(application, traffic).into_iter().collect();
+        let record = RecordIncidents { present: active, over: Vec::new() };
         world.apply(&Command::RecordIncidents(record)).unwrap();
     }
 
-    assert_eq!(
-        titles(&world, channel),
-        ["requests are slow", "requests fail"]
-    );
+    assert_eq!(titles(&world, channel), ["requests are slow", "requests fail"]);
 }
 
 #[test]

@@ -27,17 +27,9 @@ impl Scenario {
         let mut world = World::new(319, 1);
         let application = world.deploy_ok(&hello(1)).application;
         let channel = subscribe(&mut world, Scope::Cluster);
-        let watch = Watch {
-            waits_for_checks: true,
-            ..Watch::default()
-        };
+        let watch = Watch { waits_for_checks: true, ..Watch::default() };
         connect(&mut world, application, watch);
-        Self {
-            world,
-            application,
-            channel,
-            findings: LookFindings::default(),
-        }
+        Self { world, application, channel, findings: LookFindings::default() }
     }
 
     fn look(&mut self, outcome: Result<(String, Verdict), String>) {
@@ -72,8 +64,7 @@ fn each_failed_commit_is_announced_once_even_if_its_checks_run_again() {
         scenario.look(Err("502 Bad Gateway".to_owned()));
     }
 
-    let expected =
-        ["aaa", "bbb"].map(|commit| format!("commit {commit} has failed its checks: tests"));
+    let expected = ["aaa", "bbb"].map(|commit| format!("commit {commit} has failed its checks: tests"));
     assert_eq!(scenario.titles(), expected);
 }
 
@@ -95,21 +86,14 @@ fn failed_push_is_not_also_announced_as_held() {
     let mut scenario = Scenario::new();
     scenario.find("aaa", Verdict::Deploy);
     let (world, application) = (&mut scenario.world, scenario.application);
-    let revision = Revision {
-        commit: "aaa".to_owned(),
-        author: String::new(),
-        subject: String::new(),
-        is_changed: false,
-    };
+    let revision =
+        Revision { commit: "aaa".to_owned(), author: String::new(), subject: String::new(), is_changed: false };
     let failed = RecordFetch {
         error: None,
         application,
         pull_request: BRANCH,
         asked: world.state.repository(application).unwrap().wanted[&BRANCH].asked,
-        fetched: Fetched {
-            revision: Some(revision),
-            ..Fetched::default()
-        },
+        fetched: Fetched { revision: Some(revision), ..Fetched::default() },
         failure: Some("the manifest is invalid".to_owned()),
     };
 
@@ -136,16 +120,10 @@ fn refused_token_is_announced_once_and_without_the_error() {
 fn viewers_do_not_learn_the_address_of_the_repository() {
     let mut scenario = Scenario::new();
 
-    for outcome in [
-        Ok(("aaa".to_owned(), Verdict::Unchecked)),
-        Err("git.test is down".to_owned()),
-    ] {
+    for outcome in [Ok(("aaa".to_owned(), Verdict::Unchecked)), Err("git.test is down".to_owned())] {
         scenario.look(outcome);
 
-        let held = scenario
-            .world
-            .state
-            .redacted_held_commit(scenario.application);
+        let held = scenario.world.state.redacted_held_commit(scenario.application);
         assert!(!held.unwrap().to_string().contains("git.test"));
     }
 }

@@ -58,11 +58,7 @@ fn pruning_its_job_does_not_resolve_a_failed_deployment() {
 fn the_silence_of_a_dead_router_does_not_resolve_failing_requests() {
     let mut world = World::new(313, 2);
     let application = world.deploy_ok(&hello(1)).application;
-    let traffic = Traffic {
-        requests: 100,
-        errors: 100,
-        median_us: 1,
-    };
+    let traffic = Traffic { requests: 100, errors: 100, median_us: 1 };
     let alert = world.state.traffic_alert(application, traffic).unwrap();
     let (cause, nothing) = (&alert.notification.cause, BTreeSet::new());
     assert!(!world.state.is_undecided(cause, &nothing));
@@ -119,10 +115,7 @@ fn a_failed_fetch_is_reported_until_the_branch_is_fetched_again() {
     for _ in 0..FETCHES_KEPT {
         fetch(&mut world, application, 7, None);
     }
-    assert_eq!(
-        titles(&world, channel),
-        ["could not deploy from its repository"]
-    );
+    assert_eq!(titles(&world, channel), ["could not deploy from its repository"]);
 
     fetch(&mut world, application, BRANCH, None);
     assert!(titles(&world, channel)[1].starts_with("Resolved"));

@@ -6,9 +6,7 @@ use common::digest::Digest;
 use common::id::WorkspaceStub;
 use common::rights::UserRole;
 use common::time::{Span, Timestamp};
-use pacemaker_core::command::{
-    Command, CommitPackage, CreateToken, Deploy, ForgetPackages, RejectionCode,
-};
+use pacemaker_core::command::{Command, CommitPackage, CreateToken, Deploy, ForgetPackages, RejectionCode};
 use pacemaker_core::limits::PACKAGE_GRACE;
 
 use crate::generators::package;
@@ -32,16 +30,10 @@ fn only_unused_packages_are_removed_after_their_grace_period() {
     assert!(machine.state.has_package(&built.digest), "within its grace");
 
     machine.now = later(machine.now);
-    assert_eq!(
-        machine.state.unused_packages(machine.now),
-        BTreeSet::from([built.digest.clone()])
-    );
+    assert_eq!(machine.state.unused_packages(machine.now), BTreeSet::from([built.digest.clone()]));
     machine.apply(&forget).unwrap();
 
-    assert!(
-        machine.state.has_package(&source.digest),
-        "a version needs it"
-    );
+    assert!(machine.state.has_package(&source.digest), "a version needs it");
     assert!(!machine.state.has_package(&built.digest));
     let refusal = machine.apply(&deployment(&built.digest)).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::PackageNotFound);
@@ -53,11 +45,7 @@ fn requesting_a_package_again_restarts_its_grace_period() {
     let mut machine = Machine::new();
     let built = package("built");
     machine.now = later(machine.now.after(PACKAGE_GRACE));
-    machine
-        .apply(&Command::CommitPackage(CommitPackage {
-            package: built.clone(),
-        }))
-        .unwrap();
+    machine.apply(&Command::CommitPackage(CommitPackage { package: built.clone() })).unwrap();
 
     machine.now = machine.now.after(PACKAGE_GRACE);
 
@@ -72,44 +60,25 @@ fn packages_are_accessible_only_to_uploaders_and_readers_of_their_application() 
     let versions = &world.state.applications()[&application].versions;
     let deployed = versions.values().next().unwrap().source.digest.clone();
     for (name, role, scope) in [
-        (
-            "reads",
-            UserRole::Developer,
-            Scope::Application(application),
-        ),
+        ("reads", UserRole::Developer, Scope::Application(application)),
         ("looks", UserRole::Viewer, Scope::Cluster),
         ("everywhere", UserRole::Developer, Scope::Cluster),
     ] {
         let hash = Digest::of(name.as_bytes());
-        let token = Command::CreateToken(CreateToken {
-            name: name.to_owned(),
-            hash,
-            role,
-            scope,
-            expires: None,
-            owner: None,
-        });
+        let token =
+            Command::CreateToken(CreateToken { name: name.to_owned(), hash, role, scope, expires: None, owner: None });
         world.apply(&token).unwrap();
     }
     let new = package("new");
-    let commit = Command::CommitPackage(CommitPackage {
-        package: new.clone(),
-    });
-    let author = Author {
-        name: "looks".to_owned(),
-        address: None,
-    };
-    world
-        .apply(&commit.clone().with_key("1").with_author(Some(author)))
-        .unwrap();
+    let commit = Command::CommitPackage(CommitPackage { package: new.clone() });
+    let author = Author { name: "looks".to_owned(), address: None };
+    world.apply(&commit.clone().with_key("1").with_author(Some(author))).unwrap();
     // Its age begins anew, and who uploaded it is still known.
     world.apply(&commit).unwrap();
 
-    for (name, may_use_deployed, may_use_new) in [
-        ("reads", true, false),
-        ("looks", false, true),
-        ("everywhere", true, true),
-    ] {
+    for (name, may_use_deployed, may_use_new) in
+        [("reads", true, false), ("looks", false, true), ("everywhere", true, true)]
+    {
         let holder = world.state.holder(Digest::of(name.as_bytes()).as_str());
         let holder = holder.unwrap();
         let may_use = |digest| world.state.may_use_package(&holder, digest);

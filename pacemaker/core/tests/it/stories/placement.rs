@@ -23,18 +23,13 @@ fn world(zones: &[&str]) -> World {
             tags: BTreeMap::from([("number".to_owned(), number.into())]),
             ..node(number, &[Role::Heart])
         };
-        world
-            .apply(&Command::RegisterNode(RegisterNode { description }))
-            .unwrap();
+        world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
     }
     world
 }
 
 fn with_placement(quantity: u32, placement: PlacementSpec) -> InstanceTypeSpec {
-    InstanceTypeSpec {
-        placement,
-        ..instance_type("web", quantity)
-    }
+    InstanceTypeSpec { placement, ..instance_type("web", quantity) }
 }
 
 /// The nodes of the instances that a deployment would place, sorted.
@@ -55,19 +50,10 @@ fn placements(world: &mut World, spec: InstanceTypeSpec) -> Vec<u64> {
 #[test]
 fn every_tag_and_the_zone_must_match() {
     let mut world = world(&["a", "a", "b"]);
-    let by_tag = PlacementSpec {
-        tags: BTreeMap::from([("number".to_owned(), 2.into())]),
-        ..PlacementSpec::default()
-    };
-    assert_eq!(
-        placements(&mut world, with_placement(2, by_tag.clone())),
-        [2, 2]
-    );
+    let by_tag = PlacementSpec { tags: BTreeMap::from([("number".to_owned(), 2.into())]), ..PlacementSpec::default() };
+    assert_eq!(placements(&mut world, with_placement(2, by_tag.clone())), [2, 2]);
 
-    let both = PlacementSpec {
-        zone: Some("b".to_owned()),
-        ..by_tag
-    };
+    let both = PlacementSpec { zone: Some("b".to_owned()), ..by_tag };
     let spec = version_spec("other", vec![with_placement(1, both)]);
     let refusal = world.deploy(&spec, Behaviour::Good, true).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::NotOffered);
@@ -77,23 +63,13 @@ fn every_tag_and_the_zone_must_match() {
 fn instances_are_spread_over_nodes_and_then_over_zones() {
     let mut world = world(&["a", "a", "a", "b"]);
     let spec = with_placement(2, PlacementSpec::default());
-    assert_eq!(
-        placements(&mut world, spec),
-        [1, 4],
-        "another zone before an equal node"
-    );
+    assert_eq!(placements(&mut world, spec), [1, 4], "another zone before an equal node");
 }
 
 #[test]
 fn instances_spread_over_zones_first_if_the_manifest_requests_it() {
     let mut world = world(&["a", "a", "a", "b"]);
-    let spec = with_placement(
-        4,
-        PlacementSpec {
-            spread_zones: true,
-            ..PlacementSpec::default()
-        },
-    );
+    let spec = with_placement(4, PlacementSpec { spread_zones: true, ..PlacementSpec::default() });
     assert_eq!(placements(&mut world, spec), [1, 2, 4, 4]);
 }
 
@@ -172,23 +148,9 @@ fn instances_placed_together_do_not_pile_up_on_the_emptiest_node() {
     let spec = version_spec("hello", types.collect());
     world.deploy(&spec, Behaviour::Good, true).unwrap();
     let plan = plan(&world.state, &world.reports, world.now);
-    let on_first = plan
-        .iter()
-        .filter(|action| {
-            matches!(
-                action,
-                Action::Place {
-                    node: NodeId(1),
-                    ..
-                }
-            )
-        })
-        .count();
+    let on_first = plan.iter().filter(|action| matches!(action, Action::Place { node: NodeId(1), .. })).count();
     // What is placed counts as 128 MiB until it runs, so the second node's turn comes.
-    assert!(
-        (10..20).contains(&on_first),
-        "{on_first} of 20 on the first"
-    );
+    assert!((10..20).contains(&on_first), "{on_first} of 20 on the first");
 }
 
 #[test]
@@ -204,21 +166,12 @@ fn placement_that_cannot_be_met_is_explained_node_by_node() {
     );
     let spec = version_spec("hello", vec![spec]);
     let (job, _) = world.deploy(&spec, Behaviour::Good, true).unwrap();
-    world
-        .apply(&Command::DrainNode(DrainNode { node: NodeId(3) }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node: NodeId(3) })).unwrap();
     world.run_for(500);
 
-    let text = world
-        .state
-        .explain_job(job, &world.reports)
-        .unwrap()
-        .lines
-        .join("\n");
-    for line in [
-        "node 1 (node1) has the tag number: 1, but `placement` requires 3",
-        "node 3 (node3) is being drained",
-    ] {
+    let text = world.state.explain_job(job, &world.reports).unwrap().lines.join("\n");
+    for line in ["node 1 (node1) has the tag number: 1, but `placement` requires 3", "node 3 (node3) is being drained"]
+    {
         assert!(text.contains(line), "{text}");
     }
 }

@@ -6,9 +6,7 @@ use common::id::ApplicationId;
 use common::time::{Span, Timestamp};
 use common::workspace::WorkspacePolicy;
 use pacemaker_core::cluster::usage::{HOUR, month_of};
-use pacemaker_core::command::{
-    ChangeWorkspace, Command, DeleteApplication, Expire, RecordUsage, Restart,
-};
+use pacemaker_core::command::{ChangeWorkspace, Command, DeleteApplication, Expire, RecordUsage, Restart};
 
 use super::{hello, job_of};
 use crate::world::World;
@@ -16,28 +14,15 @@ use crate::world::World;
 const DAY: u64 = 24 * 3600 * 1000;
 
 fn expire_after(world: &mut World, days: u64) {
-    let policy = Some(WorkspacePolicy {
-        expiry: Some(Span(days * DAY)),
-        ..WorkspacePolicy::default()
-    });
-    let change = WorkspaceChange {
-        policy,
-        ..WorkspaceChange::default()
-    };
-    world
-        .apply(&Command::ChangeWorkspace(ChangeWorkspace {
-            workspace: "default".parse().unwrap(),
-            change,
-        }))
-        .unwrap();
+    let policy = Some(WorkspacePolicy { expiry: Some(Span(days * DAY)), ..WorkspacePolicy::default() });
+    let change = WorkspaceChange { policy, ..WorkspaceChange::default() };
+    world.apply(&Command::ChangeWorkspace(ChangeWorkspace { workspace: "default".parse().unwrap(), change })).unwrap();
 }
 
 /// Lets days pass, and returns the announced time of the deletion.
 fn after_days(world: &mut World, application: ApplicationId, days: u64) -> Option<Timestamp> {
     world.now = world.now.after(Span(days * DAY));
-    world
-        .apply(&Command::Expire(Expire { application }))
-        .unwrap();
+    world.apply(&Command::Expire(Expire { application })).unwrap();
     world.state.applications()[&application].expires
 }
 
@@ -49,24 +34,13 @@ fn application_is_deleted_only_after_the_full_notice_period() {
 
     assert_eq!(after_days(&mut world, application, 22), None);
     // The cluster was off for longer than the application's life.
-    assert_eq!(
-        after_days(&mut world, application, 100),
-        Some(world.now.after(Span(7 * DAY)))
-    );
-    assert!(
-        world
-            .state
-            .alerts(world.now)
-            .iter()
-            .any(|alert| alert.notification.title.ends_with("will be deleted"))
-    );
+    assert_eq!(after_days(&mut world, application, 100), Some(world.now.after(Span(7 * DAY))));
+    assert!(world.state.alerts(world.now).iter().any(|alert| alert.notification.title.ends_with("will be deleted")));
     after_days(&mut world, application, 6);
     assert_eq!(world.state.applications()[&application].job, None);
 
     after_days(&mut world, application, 1);
-    world.eventually("it is gone", 60_000, |world| {
-        !world.state.applications().contains_key(&application)
-    });
+    world.eventually("it is gone", 60_000, |world| !world.state.applications().contains_key(&application));
 }
 
 #[test]
@@ -79,9 +53,7 @@ fn a_release_or_a_new_policy_withdraws_the_notice() {
     expire_after(&mut world, 60);
     assert_eq!(after_days(&mut world, application, 10), None);
     assert!(after_days(&mut world, application, 20).is_some());
-    let restart = world
-        .apply(&Command::Restart(Restart { application }))
-        .unwrap();
+    let restart = world.apply(&Command::Restart(Restart { application })).unwrap();
     world.finish(job_of(&restart));
 
     assert_eq!(after_days(&mut world, application, 10), None);
@@ -92,39 +64,19 @@ fn usage_counts_once_and_outlives_its_application_for_a_year() {
     let mut world = World::new(1, 1);
     let application = world.deploy_ok(&hello(1)).application;
     let record = |world: &mut World, from| {
-        let amounts = [(
-            application,
-            Consumption {
-                cpu_ms: 5,
-                ..Consumption::default()
-            },
-        )]
-        .into();
-        world
-            .apply(&Command::RecordUsage(RecordUsage { from, amounts }))
-            .unwrap();
+        let amounts = [(application, Consumption { cpu_ms: 5, ..Consumption::default() })].into();
+        world.apply(&Command::RecordUsage(RecordUsage { from, amounts })).unwrap();
     };
     let start = Timestamp::parse("2027-01-10T00:00:00Z").unwrap();
     let used = |world: &World| {
-        world
-            .state
-            .usage_in(&month_of(start), &[].into())
-            .iter()
-            .map(|(_, row)| row.used.cpu_ms)
-            .sum::<u64>()
+        world.state.usage_in(&month_of(start), &[].into()).iter().map(|(_, row)| row.used.cpu_ms).sum::<u64>()
     };
 
     for from in [start, start, start.after(HOUR)] {
         record(&mut world, from);
     }
-    world
-        .apply(&Command::DeleteApplication(DeleteApplication {
-            application,
-        }))
-        .unwrap();
-    world.eventually("it is gone", 60_000, |world| {
-        !world.state.applications().contains_key(&application)
-    });
+    world.apply(&Command::DeleteApplication(DeleteApplication { application })).unwrap();
+    world.eventually("it is gone", 60_000, |world| !world.state.applications().contains_key(&application));
     for month in 1..=12 {
         record(&mut world, start.after(Span(month * 31 * DAY)));
     }

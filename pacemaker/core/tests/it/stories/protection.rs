@@ -19,10 +19,7 @@ pub(crate) fn protect(world: &mut World, application: ApplicationId) {
     world.apply(&invite("laura", None)).unwrap();
     let login = log_in("laura", "session", invited("laura"), Some("hash"));
     world.apply(&login).unwrap();
-    let protect = Protect {
-        application,
-        approvers: Some(["laura".parse().unwrap()].into()),
-    };
+    let protect = Protect { application, approvers: Some(["laura".parse().unwrap()].into()) };
     world.apply(&Command::Protect(protect)).unwrap();
 }
 
@@ -49,10 +46,7 @@ fn flood_of_backups_displaces_none_of_a_protected_application() {
 fn failed_backup_makes_a_point_impossible_until_it_can_be_tried_again() {
     let mut world = world(322);
     protect(&mut world, SHOP);
-    let order_backups = MarkPoint {
-        application: SHOP,
-        before: None,
-    };
+    let order_backups = MarkPoint { application: SHOP, before: None };
     world.apply(&Command::MarkPoint(order_backups)).unwrap();
     let order = world.state.wanted_backups()[0].order.order;
 
@@ -68,9 +62,7 @@ fn service_that_was_detached_long_ago_does_not_prevent_points() {
     // Later protocol versions keep the last release that has the service's credentials.
     let mut world = World::with_first_protocol(323, 1);
     let protocol = ProtocolVersion(2);
-    world
-        .apply(&Command::AdoptProtocol(AdoptProtocol { protocol }))
-        .unwrap();
+    world.apply(&Command::AdoptProtocol(AdoptProtocol { protocol })).unwrap();
     let job = deploy(&mut world);
     world.finish(job);
     back_up(&mut world, None);
@@ -119,21 +111,14 @@ fn flood_of_releases_does_not_displace_the_release_of_a_point() {
     let application = world.deploy_ok(&hello(1)).application;
     let first = world.state.applications()[&application].current.unwrap();
     protect(&mut world, application);
-    let mark = MarkPoint {
-        application,
-        before: Some("agent: deploy".to_owned()),
-    };
+    let mark = MarkPoint { application, before: Some("agent: deploy".to_owned()) };
     world.apply(&Command::MarkPoint(mark)).unwrap();
 
     for _ in 0..=VERSIONS_PER_APPLICATION_MAX {
         world.deploy_ok(&hello(1));
     }
 
-    assert!(
-        world.state.applications()[&application]
-            .versions
-            .contains_key(&first)
-    );
+    assert!(world.state.applications()[&application].versions.contains_key(&first));
 }
 
 #[test]
@@ -142,18 +127,11 @@ fn deleted_backup_leaves_only_the_points_that_had_it() {
     protect(&mut world, SHOP);
     for _ in 0..2 {
         back_up(&mut world, None);
-        let mark = MarkPoint {
-            application: SHOP,
-            before: Some("agent: deploy".to_owned()),
-        };
+        let mark = MarkPoint { application: SHOP, before: Some("agent: deploy".to_owned()) };
         world.apply(&Command::MarkPoint(mark)).unwrap();
     }
 
-    let delete = DeleteBackup {
-        application: SHOP,
-        service: service(),
-        number: 1,
-    };
+    let delete = DeleteBackup { application: SHOP, service: service(), number: 1 };
     world.apply(&Command::DeleteBackup(delete)).unwrap();
 
     let points = world.state.protection_view(SHOP, world.now).unwrap().points;

@@ -13,21 +13,14 @@ fn placements(world: &World) -> Vec<NodeId> {
     let table = world.state.routes();
     let backends = &table.lookup(MAIN).unwrap().backends;
     let node = |instance: InstanceId| world.state.instances()[&instance].node;
-    backends
-        .iter()
-        .map(|backend| node(backend.instance))
-        .collect()
+    backends.iter().map(|backend| node(backend.instance)).collect()
 }
 
 /// These routers cannot connect to the instances of these nodes from here on.
 fn part(world: &mut World, routers: &[NodeId], nodes: &[NodeId]) {
     for router in routers {
         let router = world.routers.get_mut(router).unwrap();
-        router.unreached = nodes
-            .iter()
-            .copied()
-            .filter(|node| *node != router.node)
-            .collect();
+        router.unreached = nodes.iter().copied().filter(|node| *node != router.node).collect();
     }
 }
 
@@ -37,9 +30,7 @@ fn nodes(world: &World) -> Vec<NodeId> {
 
 /// What `pm status` says of instances that cannot be reached.
 fn unreachable(world: &World) -> Vec<(NodeId, Vec<NodeId>)> {
-    let views = world
-        .state
-        .application_views(common::public_url::RouterPorts::plain(80));
+    let views = world.state.application_views(common::public_url::RouterPorts::plain(80));
     let versions = views.iter().flat_map(|view| &view.versions);
     let types = versions.flat_map(|version| &version.instance_types);
     types

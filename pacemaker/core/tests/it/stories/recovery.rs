@@ -31,9 +31,7 @@ fn restoring_the_cluster_state_undoes_later_changes() {
         let alive: Vec<InstanceId> = alive.map(|(id, _)| *id).collect();
         routes.all(|versions| versions.is_some_and(|versions| versions == wanted))
             && alive.len() == 2
-            && alive
-                .iter()
-                .all(|id| world.state.instances().contains_key(id))
+            && alive.iter().all(|id| world.state.instances().contains_key(id))
     });
     let third = world.deploy_ok(&hello(1));
     assert_eq!(current(&world, first.application), Some(third.version));

@@ -56,8 +56,5 @@ fn request_repeated_after_an_upgrade_stays_idempotent() {
     let Rejection { code, .. } = world.apply(&other).unwrap_err();
     assert_eq!(code, RejectionCode::Invalid);
     // A follower that had not heard of the release yet named nothing.
-    assert_eq!(
-        world.apply(&create("one").with_key("key")).unwrap(),
-        created
-    );
+    assert_eq!(world.apply(&create("one").with_key("key")).unwrap(), created);
 }

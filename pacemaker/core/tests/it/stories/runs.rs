@@ -42,18 +42,9 @@ fn command_runs_beside_a_deployment() {
     world.deploy_ok(&hello(1));
 
     let ended = world.finish(job);
-    assert_eq!(
-        (ended.kind, ended.state),
-        (JobKind::Run, JobState::Succeeded)
-    );
+    assert_eq!((ended.kind, ended.state), (JobKind::Run, JobState::Succeeded));
     assert!(world.state.assignment(node, 1).unwrap().builds.is_empty());
-    assert!(
-        world
-            .state
-            .visible_jobs(None, None, |kind| kind != JobKind::Run, 9, |_| true)
-            .len()
-            == 2
-    );
+    assert!(world.state.visible_jobs(None, None, |kind| kind != JobKind::Run, 9, |_| true).len() == 2);
 }
 
 #[test]
@@ -68,11 +59,7 @@ fn command_whose_node_is_lost_has_failed_and_is_not_run_again() {
 
     let failure = ended.failure.unwrap();
     assert_eq!(failure.step, StepName::Run);
-    assert!(
-        failure.message.contains("the node was lost"),
-        "{}",
-        failure.message
-    );
+    assert!(failure.message.contains("the node was lost"), "{}", failure.message);
 }
 
 #[test]
@@ -99,13 +86,8 @@ fn commands_stop_with_their_application_or_on_request() {
     let other = job_of(&world.apply(&run(target, node)).unwrap());
 
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
-    assert_eq!(
-        (state(&world, job), state(&world, other)),
-        (JobState::Aborted, JobState::Running)
-    );
-    let delete = Command::DeleteApplication(DeleteApplication {
-        application: target.application,
-    });
+    assert_eq!((state(&world, job), state(&world, other)), (JobState::Aborted, JobState::Running));
+    let delete = Command::DeleteApplication(DeleteApplication { application: target.application });
     world.apply(&delete).unwrap();
 
     assert_eq!(state(&world, other), JobState::Aborted);

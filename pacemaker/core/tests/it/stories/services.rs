@@ -10,8 +10,8 @@ use common::manifest::service::POSTGRES;
 use common::node::Role;
 use common::secret::Hidden;
 use pacemaker_core::command::{
-    AbortJob, AddService, AttachService, ChangeOffer, Command, DeleteApplication, DeleteService,
-    Outcome, PromoteVersion, RecordCleanup, RecordServices, RegisterNode, RejectionCode, Rollback,
+    AbortJob, AddService, AttachService, ChangeOffer, Command, DeleteApplication, DeleteService, Outcome,
+    PromoteVersion, RecordCleanup, RecordServices, RegisterNode, RejectionCode, Rollback,
 };
 use pacemaker_core::services::{CleanupKind, ServiceGoal, ServiceWork, Source};
 
@@ -68,10 +68,7 @@ fn release_starts_once_its_services_exist_and_gets_their_credentials() {
 
     let work = work_for(&world, job);
     assert_eq!(work.services, spec.services);
-    assert_eq!(
-        (work.goal, work.application),
-        (ServiceGoal::Present, target.application)
-    );
+    assert_eq!((work.goal, work.application), (ServiceGoal::Present, target.application));
     let created = service_credentials(&with_database("made").services);
     record(&mut world, job, created.clone());
 
@@ -80,10 +77,7 @@ fn release_starts_once_its_services_exist_and_gets_their_credentials() {
     let assignment = world.state.assignment(node, 1).unwrap();
     assert_eq!(assignment.instances[0].services, created);
     // A leader that was deposed comes late.
-    let late = Command::RecordServices(RecordServices {
-        job,
-        credentials: ServiceCredentials::new(),
-    });
+    let late = Command::RecordServices(RecordServices { job, credentials: ServiceCredentials::new() });
     assert_eq!(world.apply(&late).unwrap_err().code, RejectionCode::Stale);
 }
 
@@ -108,9 +102,7 @@ fn services_are_deleted_with_their_application_and_not_before() {
     let application = target.application;
     let delete = Command::DeleteApplication(DeleteApplication { application });
     let job = job_of(&world.apply(&delete).unwrap());
-    world.eventually("only the services are left", 20_000, |world| {
-        world.state.waits_for_services(job)
-    });
+    world.eventually("only the services are left", 20_000, |world| world.state.waits_for_services(job));
 
     let work = work_for(&world, job);
     assert_eq!(work.goal, ServiceGoal::Absent);
@@ -127,9 +119,7 @@ fn aborted_release_gets_its_missing_services_when_it_is_started() {
     let (job, target) = deploy(&mut world, &spec);
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
 
-    let outcome = world
-        .apply(&Command::PromoteVersion(PromoteVersion(target)))
-        .unwrap();
+    let outcome = world.apply(&Command::PromoteVersion(PromoteVersion(target))).unwrap();
 
     let job = job_of(&outcome);
     assert!(world.state.waits_for_services(job));
@@ -210,10 +200,7 @@ fn service_that_is_added_before_the_first_deployment_waits_for_it() {
     let waiting = &world.state.applications()[&application];
     let overrides = world.state.overrides(waiting, None, &names);
     assert_eq!(overrides, [(names[0].clone(), service.name.clone())].into());
-    let delete = Command::DeleteService(DeleteService {
-        application,
-        service: service.name,
-    });
+    let delete = Command::DeleteService(DeleteService { application, service: service.name });
     world.apply(&delete).unwrap();
     assert!(world.state.applications().is_empty(), "nothing is left");
 }
@@ -255,24 +242,15 @@ fn rollback_creates_a_service_only_after_its_predecessor_is_deleted() {
     let application = world.deploy_ok(&hello(1)).application;
     world.run_for(10_000);
     let service = spec.services[0].name.clone();
-    let delete = DeleteService {
-        application,
-        service: service.clone(),
-    };
+    let delete = DeleteService { application, service: service.clone() };
     world.apply(&Command::DeleteService(delete)).unwrap();
 
-    world
-        .apply(&Command::Rollback(Rollback { application }))
-        .unwrap();
+    world.apply(&Command::Rollback(Rollback { application })).unwrap();
     world.run_for(1_000);
 
     assert_eq!(world.state.service_work(Generation(0)), []);
     let before = world.state.applied();
-    let cleanup = RecordCleanup {
-        application,
-        service: service.clone(),
-        task: CleanupKind::Remove,
-    };
+    let cleanup = RecordCleanup { application, service: service.clone(), task: CleanupKind::Remove };
     world.apply(&Command::RecordCleanup(cleanup)).unwrap();
     assert_eq!(world.state.service_work(before)[0].rotations[&service], 1);
 }

@@ -13,16 +13,9 @@ use crate::world::{Behaviour, World};
 use pacemaker_core::records::settings::Value;
 
 pub(super) fn with_release(spec: VersionSpec) -> VersionSpec {
-    let script = ShellScript {
-        commands: vec!["migrate".to_owned()],
-    };
+    let script = ShellScript { commands: vec!["migrate".to_owned()] };
     VersionSpec {
-        release: Some(ReleaseSpec {
-            instance_type: None,
-            script,
-            timeout: Span::seconds(600),
-            env: BTreeMap::new(),
-        }),
+        release: Some(ReleaseSpec { instance_type: None, script, timeout: Span::seconds(600), env: BTreeMap::new() }),
         ..spec
     }
 }
@@ -45,9 +38,7 @@ fn has_release(world: &World, job: JobId) -> bool {
 fn release_commands_run_for_each_release_but_a_rollback() {
     let mut world = World::new(1, 2);
     let first = world.deploy_ok(&with_release(hello(1)));
-    let version = |world: &World, number| {
-        world.state.applications()[&first.application].versions[&number].clone()
-    };
+    let version = |world: &World, number| world.state.applications()[&first.application].versions[&number].clone();
     assert!(version(&world, first.version).is_released);
 
     let job = job_of(&world.apply(&set("LEVEL", Some("1"))).unwrap());
@@ -56,9 +47,7 @@ fn release_commands_run_for_each_release_but_a_rollback() {
     let second = current(&world, first.application).unwrap();
     assert_eq!(version(&world, second).settings.all.len(), 1);
 
-    let rollback = Command::Rollback(Rollback {
-        application: first.application,
-    });
+    let rollback = Command::Rollback(Rollback { application: first.application });
     let job = job_of(&world.apply(&rollback).unwrap());
     assert!(!has_release(&world, job));
     assert_eq!(world.finish(job).state, JobState::Succeeded);
@@ -84,19 +73,12 @@ fn failed_migration_changes_nothing() {
 #[test]
 fn migration_survives_a_node_that_is_silent_for_a_few_seconds() {
     let mut world = World::new(3, 3);
-    let (job, _) = world
-        .deploy(&with_release(hello(1)), Behaviour::Good, true)
-        .unwrap();
+    let (job, _) = world.deploy(&with_release(hello(1)), Behaviour::Good, true).unwrap();
     let migrating = |world: &World| {
-        let (node, _) = world
-            .hearts
-            .iter()
-            .find(|(_, heart)| heart.builds.contains_key(&(job, true)))?;
+        let (node, _) = world.hearts.iter().find(|(_, heart)| heart.builds.contains_key(&(job, true)))?;
         Some(*node)
     };
-    world.eventually("the commands run", 60_000, |world| {
-        migrating(world).is_some()
-    });
+    world.eventually("the commands run", 60_000, |world| migrating(world).is_some());
     let node = migrating(&world).unwrap();
 
     world.hearts.get_mut(&node).unwrap().is_connected = false;
@@ -133,10 +115,7 @@ fn commands_whose_node_is_lost_are_not_run_again() {
 #[test]
 fn settings_can_be_stored_before_the_first_deployment() {
     let mut world = World::new(4, 1);
-    assert_eq!(
-        world.apply(&set("LEVEL", Some("1"))).unwrap(),
-        Outcome::Done
-    );
+    assert_eq!(world.apply(&set("LEVEL", Some("1"))).unwrap(), Outcome::Done);
     assert_eq!(world.state.applications().len(), 1);
     // With the last of them it goes.
     world.apply(&set("LEVEL", None)).unwrap();
@@ -148,10 +127,7 @@ fn settings_can_be_stored_before_the_first_deployment() {
     let version = &world.state.applications()[&target.application].versions[&target.version];
     let values: Vec<_> = version.settings.all.values().collect();
     assert_eq!(values, [&Value::Plain("2".to_owned())]);
-    assert_eq!(
-        world.apply(&set("LEVEL", Some("2"))).unwrap(),
-        Outcome::Done
-    );
+    assert_eq!(world.apply(&set("LEVEL", Some("2"))).unwrap(), Outcome::Done);
     let long = "x".repeat(600_000);
     let refused = world.apply(&set("LEVEL", Some(&long))).unwrap_err();
     assert_eq!(refused.code, RejectionCode::LimitExceeded);

@@ -24,10 +24,7 @@ fn offer(plugin: &str, path: &str, is_moved: bool) -> Command {
             port: 0,
             username: String::new(),
             password: Sealed(String::new()),
-            storage: Some(SharedStorage {
-                mount_point: path.to_owned(),
-                cluster: "one".to_owned(),
-            }),
+            storage: Some(SharedStorage { mount_point: path.to_owned(), cluster: "one".to_owned() }),
             connections: None,
             workspaces: BTreeSet::new(),
         }),
@@ -59,10 +56,7 @@ fn instances_run_on_all_nodes_and_exclusive_ones_keep_their_lease() {
     for instance in instances {
         let id = instance.subject.application_id;
         let folder = format!("/mnt/nfs/paasmaker-one/{id}-hello/uploads");
-        assert_eq!(
-            instance.shared_directories[0].folder.to_str(),
-            Some(&*folder)
-        );
+        assert_eq!(instance.shared_directories[0].folder.to_str(), Some(&*folder));
         assert!(instance.exclusive && instance.directories.is_empty());
     }
 }
@@ -92,9 +86,5 @@ fn path_in_use_changes_only_if_the_files_were_moved() {
     world.apply(&offer(FILESYSTEM, "/mnt/other", true)).unwrap();
 
     let instance = assigned(&world, NodeId(1)).remove(0);
-    assert!(
-        instance.shared_directories[0]
-            .folder
-            .starts_with("/mnt/other")
-    );
+    assert!(instance.shared_directories[0].folder.starts_with("/mnt/other"));
 }

@@ -28,9 +28,7 @@ fn node_is_emptied_for_its_shutdown_and_returns_with_its_agent() {
     assert_eq!(world.state.movable_instances_on(ONE), 2);
 
     shut_down(&mut world, ONE);
-    world.eventually("nothing is left to move", 20_000, |world| {
-        world.state.movable_instances_on(ONE) == 0
-    });
+    world.eventually("nothing is left to move", 20_000, |world| world.state.movable_instances_on(ONE) == 0);
 
     assert_eq!(world.state.instances_on(TWO), 4);
     assert_eq!(boot(&mut world, ONE), NodeState::Active);

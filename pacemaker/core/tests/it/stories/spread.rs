@@ -39,9 +39,7 @@ fn planned_moves_spread_a_type_and_never_leave_it_with_fewer_backends() {
 
     for planned in world.state.rebalancing(&world.reports) {
         let (instance, to) = (planned.instance, planned.to);
-        world
-            .apply(&Command::MoveInstance(MoveInstance { instance, to }))
-            .unwrap();
+        world.apply(&Command::MoveInstance(MoveInstance { instance, to })).unwrap();
         world.eventually("it has moved", 20_000, |world| {
             assert!(world.state.routes().lookup(MAIN).unwrap().backends.len() >= 5);
             !world.state.instances().contains_key(&instance)
@@ -61,23 +59,13 @@ fn an_instance_stays_if_its_replacement_does_not_start() {
     let before: Vec<_> = world.state.instances().keys().copied().collect();
     let planned = world.state.rebalancing(&world.reports).remove(0);
     let (instance, to) = (planned.instance, planned.to);
-    world.behaviours.insert(
-        (target.application, target.version),
-        Behaviour::FailsToStart,
-    );
+    world.behaviours.insert((target.application, target.version), Behaviour::FailsToStart);
 
-    world
-        .apply(&Command::MoveInstance(MoveInstance { instance, to }))
-        .unwrap();
+    world.apply(&Command::MoveInstance(MoveInstance { instance, to })).unwrap();
 
-    let second = world.apply(&Command::MoveInstance(MoveInstance {
-        instance: before[0],
-        to,
-    }));
+    let second = world.apply(&Command::MoveInstance(MoveInstance { instance: before[0], to }));
     assert!(second.unwrap_err().message.contains("starting or stopping"));
-    world.eventually("the replacement is gone", 20_000, |world| {
-        world.state.instances().keys().eq(&before)
-    });
+    world.eventually("the replacement is gone", 20_000, |world| world.state.instances().keys().eq(&before));
     assert_eq!(world.state.move_progress(instance), MoveProgress::Staying);
 }
 
@@ -90,10 +78,7 @@ fn exclusive_instances_never_move() {
     add_nodes(&mut world, &[2]);
     let instance = *world.state.instances().keys().next().unwrap();
 
-    let moved = world.apply(&Command::MoveInstance(MoveInstance {
-        instance,
-        to: NodeId(2),
-    }));
+    let moved = world.apply(&Command::MoveInstance(MoveInstance { instance, to: NodeId(2) }));
 
     assert!(moved.unwrap_err().message.contains("exclusive"));
     assert_eq!(world.state.rebalancing(&world.reports), []);
@@ -110,40 +95,21 @@ fn simulated_node_loss_accounts_for_memory_and_changes_nothing() {
     world.deploy_ok(&spec);
     let voters = BTreeSet::from([7, 8, 9].map(NodeId));
     let lose = |world: &World| {
-        let loss = world
-            .state
-            .consequences_of_losing(NodeId(1), &world.reports, 3, &voters);
+        let loss = world.state.consequences_of_losing(NodeId(1), &world.reports, 3, &voters);
         loss.unwrap()
     };
     let alone = lose(&world);
     assert!(alone.stops[0].contains("the only router"), "{alone:?}");
-    assert!(
-        alone.stops[1].contains("no other node can run it"),
-        "{alone:?}"
-    );
+    assert!(alone.stops[1].contains("no other node can run it"), "{alone:?}");
     add_nodes(&mut world, &[2]);
-    let load = &mut world
-        .reports
-        .hearts
-        .get_mut(&NodeId(2))
-        .unwrap()
-        .report
-        .load;
+    let load = &mut world.reports.hearts.get_mut(&NodeId(2)).unwrap().report.load;
     (load.memory_total, load.memory_available) = (1_000_000_000, 250_000_000);
 
     let loss = lose(&world);
 
-    assert_eq!(
-        (loss.stops.len(), loss.suffers.len(), loss.moves.len()),
-        (0, 1, 2),
-        "{loss:?}"
-    );
+    assert_eq!((loss.stops.len(), loss.suffers.len(), loss.moves.len()), (0, 1, 2), "{loss:?}");
     assert!(loss.short_of_memory[0].contains("lack 333 MiB"), "{loss:?}");
-    assert_eq!(
-        world.state.rebalancing(&world.reports),
-        [],
-        "nothing fits there"
-    );
+    assert_eq!(world.state.rebalancing(&world.reports), [], "nothing fits there");
 }
 
 #[test]
@@ -167,31 +133,20 @@ fn an_instance_keeps_its_requests_while_routers_cannot_reach_its_replacement() {
     let mut world = World::new(76, 3);
     world.deploy_ok(&hello(1));
     let old = world.state.instances().values().next().unwrap().clone();
-    let closed = *world
-        .routers
-        .keys()
-        .find(|node| **node != old.node)
-        .unwrap();
+    let closed = *world.routers.keys().find(|node| **node != old.node).unwrap();
     for router in world.routers.values_mut().filter(|one| one.node != closed) {
         router.unreached = [closed].into();
     }
 
     let (instance, to) = (old.id, closed);
-    world
-        .apply(&Command::MoveInstance(MoveInstance { instance, to }))
-        .unwrap();
+    world.apply(&Command::MoveInstance(MoveInstance { instance, to })).unwrap();
 
-    world.eventually(
-        "it is replaced on a node that can be reached",
-        20_000,
-        |world| {
-            let table = world.state.routes();
-            let mut backends = table.lookup(MAIN).unwrap().backends.iter();
-            assert!(backends.any(|one| world.state.instances()[&one.instance].node != closed));
-            world.state.instances().len() == 1
-                && world.state.move_progress(instance) == MoveProgress::Moved
-        },
-    );
+    world.eventually("it is replaced on a node that can be reached", 20_000, |world| {
+        let table = world.state.routes();
+        let mut backends = table.lookup(MAIN).unwrap().backends.iter();
+        assert!(backends.any(|one| world.state.instances()[&one.instance].node != closed));
+        world.state.instances().len() == 1 && world.state.move_progress(instance) == MoveProgress::Moved
+    });
 }
 
 /// Five instances on one of three nodes, and the job that spreads them.
@@ -201,11 +156,7 @@ fn rebalancing() -> (World, JobId) {
     add_nodes(&mut world, &[2, 3]);
     let command = Command::Rebalance(Rebalance { moves: 3 });
     let job = job_of(&world.apply(&command).unwrap());
-    assert_eq!(
-        job_of(&world.apply(&command).unwrap()),
-        job,
-        "it is safe to repeat"
-    );
+    assert_eq!(job_of(&world.apply(&command).unwrap()), job, "it is safe to repeat");
     (world, job)
 }
 
@@ -220,10 +171,7 @@ fn rebalance(world: &mut World) {
 
 #[test]
 fn rebalancing_ends_whenever_it_is_aborted_or_its_leader_changes() {
-    for (is_aborted, steps) in (0..280)
-        .step_by(40)
-        .flat_map(|steps| [(false, steps), (true, steps)])
-    {
+    for (is_aborted, steps) in (0..280).step_by(40).flat_map(|steps| [(false, steps), (true, steps)]) {
         let (mut world, job) = rebalancing();
         (0..steps).for_each(|_| rebalance(&mut world));
         if is_aborted && !world.job(job).state.is_final() {
@@ -234,16 +182,8 @@ fn rebalancing_ends_whenever_it_is_aborted_or_its_leader_changes() {
         (0..500).for_each(|_| rebalance(&mut world));
 
         let state = world.job(job).state;
-        assert!(
-            state == JobState::Succeeded || is_aborted && state == JobState::Aborted,
-            "{:?}",
-            world.job(job)
-        );
-        assert!(
-            is_aborted || counts(&world) == [2, 2, 1],
-            "{:?}",
-            counts(&world)
-        );
+        assert!(state == JobState::Succeeded || is_aborted && state == JobState::Aborted, "{:?}", world.job(job));
+        assert!(is_aborted || counts(&world) == [2, 2, 1], "{:?}", counts(&world));
         assert_eq!(counts(&world).iter().sum::<usize>(), 5);
     }
 }

@@ -9,8 +9,7 @@ use common::node::Role;
 use common::replication::{ServerDuty, ServerStage, ServerStatus, SupervisorRequest};
 use pacemaker_core::action::Action;
 use pacemaker_core::command::{
-    Act, Command, DrainForShutdown, DrainNode, RegisterNode, RemoveNode, SetStandby,
-    StepReplication, UpgradeServer,
+    Act, Command, DrainForShutdown, DrainNode, RegisterNode, RemoveNode, SetStandby, StepReplication, UpgradeServer,
 };
 use pacemaker_core::data::standbys::postgres::{ReplicationStep, ServerNodeReports};
 
@@ -35,23 +34,11 @@ impl Fixture {
         let (mut world, spec) = shop(1, POSTGRES);
         world.deploy(&spec, Behaviour::Good, true).unwrap();
         lead_for(&mut world, 10_000);
-        let wanted = SetStandby {
-            application: SHOP,
-            service: name(),
-            is_wanted: true,
-        };
+        let wanted = SetStandby { application: SHOP, service: name(), is_wanted: true };
         world.apply(&Command::SetStandby(wanted)).unwrap();
         let primary = world.state.applications()[&SERVER].data_node.unwrap();
-        let others = (1..=3)
-            .map(NodeId)
-            .filter(|node| *node != primary)
-            .collect();
-        let mut fixture = Self {
-            world,
-            seen: ServerNodeReports::default(),
-            primary,
-            others,
-        };
+        let others = (1..=3).map(NodeId).filter(|node| *node != primary).collect();
+        let mut fixture = Self { world, seen: ServerNodeReports::default(), primary, others };
         for node in (1..=3).map(NodeId) {
             fixture.describe(node, "a", ["15", "icu-72"]);
         }
@@ -62,46 +49,27 @@ impl Fixture {
     fn paired() -> (Self, NodeId) {
         let mut fixture = Self::new();
         let primary = fixture.primary;
-        let Some(ReplicationStep::Place(standby)) =
-            fixture.round(&[(primary, ServerStage::Serving)])
-        else {
+        let Some(ReplicationStep::Place(standby)) = fixture.round(&[(primary, ServerStage::Serving)]) else {
             panic!("no standby was placed");
         };
-        for (stage, step) in [
-            (ServerStage::Joinable, ReplicationStep::Pair),
-            (ServerStage::InSync, ReplicationStep::Confirm),
-        ] {
-            assert_eq!(
-                fixture.round(&[(primary, stage), (standby, ServerStage::Streaming)]),
-                Some(step)
-            );
+        for (stage, step) in
+            [(ServerStage::Joinable, ReplicationStep::Pair), (ServerStage::InSync, ReplicationStep::Confirm)]
+        {
+            assert_eq!(fixture.round(&[(primary, stage), (standby, ServerStage::Streaming)]), Some(step));
         }
         (fixture, standby)
     }
 
     fn describe(&mut self, id: NodeId, zone: &str, versions: [&str; 2]) {
         let mut description = node(id.0, &[Role::Heart, Role::Router]);
-        let versions = versions
-            .into_iter()
-            .chain([LATEST])
-            .map(str::to_owned)
-            .collect();
-        description.runtimes.insert(
-            PluginName::parse("paasmaker.server.postgres").unwrap(),
-            versions,
-        );
+        let versions = versions.into_iter().chain([LATEST]).map(str::to_owned).collect();
+        description.runtimes.insert(PluginName::parse("paasmaker.server.postgres").unwrap(), versions);
         description.zone = Some(zone.to_owned());
-        self.world
-            .apply(&Command::RegisterNode(RegisterNode { description }))
-            .unwrap();
+        self.world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
     }
 
     fn epoch(&self) -> u64 {
-        self.world.state.applications()[&SERVER]
-            .replication
-            .as_ref()
-            .unwrap()
-            .epoch
+        self.world.state.applications()[&SERVER].replication.as_ref().unwrap().epoch
     }
 
     /// Lets a second pass, after which only these servers respond. Takes the next step, and returns it.
@@ -127,19 +95,11 @@ impl Fixture {
             change(&mut status);
             Some(status)
         };
-        let instructions = self
-            .world
-            .state
-            .instructions(SERVER, &self.seen)
-            .into_iter();
-        let responses = instructions
-            .map(|one| (one.node, status(one.node)))
-            .collect();
+        let instructions = self.world.state.instructions(SERVER, &self.seen).into_iter();
+        let responses = instructions.map(|one| (one.node, status(one.node))).collect();
         self.seen.record(self.world.now, responses);
         let command = self.world.state.replication_step(SERVER, &self.seen)?;
-        self.world
-            .apply(&Command::StepReplication(command.clone()))
-            .unwrap();
+        self.world.apply(&Command::StepReplication(command.clone())).unwrap();
         Some(command.step)
     }
 
@@ -182,35 +142,21 @@ fn standby_is_promoted_only_when_it_no_longer_hears_from_the_primary() {
     fixture.round(&[(standby, ServerStage::Waiting)]);
 
     assert_eq!(fixture.data_node(), Some(standby));
-    assert!(matches!(
-        fixture.duty_of(fixture.primary),
-        Some(ServerDuty::Standby(_))
-    ));
+    assert!(matches!(fixture.duty_of(fixture.primary), Some(ServerDuty::Standby(_))));
 }
 
 #[test]
 fn standby_that_was_dropped_is_never_promoted() {
     let (mut fixture, standby) = Fixture::paired();
-    let outdated = StepReplication {
-        server: SERVER,
-        epoch: fixture.epoch(),
-        step: ReplicationStep::Promote(String::new()),
-    };
+    let outdated =
+        StepReplication { server: SERVER, epoch: fixture.epoch(), step: ReplicationStep::Promote(String::new()) };
 
-    assert_eq!(
-        fixture.round(&[(fixture.primary, ServerStage::Fenced)]),
-        Some(ReplicationStep::Unpair)
-    );
+    assert_eq!(fixture.round(&[(fixture.primary, ServerStage::Fenced)]), Some(ReplicationStep::Unpair));
     for _ in 0..40 {
         fixture.round(&[(standby, ServerStage::Waiting)]);
     }
 
-    assert!(
-        fixture
-            .world
-            .apply(&Command::StepReplication(outdated))
-            .is_err()
-    );
+    assert!(fixture.world.apply(&Command::StepReplication(outdated)).is_err());
     assert_eq!(fixture.data_node(), Some(fixture.primary));
     assert!(fixture.world.state.problems_of_standbys()[0].contains("does not respond"));
     assert_eq!(fixture.world.state.only_copies(fixture.primary).len(), 1);
@@ -222,30 +168,16 @@ fn failed_standby_is_replaced_and_keeps_its_data_until_its_successor_is_in_sync(
     let primary = fixture.primary;
     fixture.round(&[(primary, ServerStage::Fenced)]);
 
-    let placed = (0..40).find_map(
-        |_| match fixture.round(&[(primary, ServerStage::Serving)])? {
-            ReplicationStep::Place(node) => Some(node),
-            _ => None,
-        },
-    );
+    let placed = (0..40).find_map(|_| match fixture.round(&[(primary, ServerStage::Serving)])? {
+        ReplicationStep::Place(node) => Some(node),
+        _ => None,
+    });
     let standby = placed.unwrap();
-    fixture.round(&[
-        (primary, ServerStage::Joinable),
-        (standby, ServerStage::Streaming),
-    ]);
+    fixture.round(&[(primary, ServerStage::Joinable), (standby, ServerStage::Streaming)]);
     assert_eq!(fixture.duty_of(failed), None);
-    fixture.round(&[
-        (primary, ServerStage::InSync),
-        (standby, ServerStage::Streaming),
-    ]);
-    assert!(matches!(
-        fixture.duty_of(failed),
-        Some(ServerDuty::Retired(_))
-    ));
-    let step = fixture.round(&[
-        (primary, ServerStage::InSync),
-        (failed, ServerStage::Deleted),
-    ]);
+    fixture.round(&[(primary, ServerStage::InSync), (standby, ServerStage::Streaming)]);
+    assert!(matches!(fixture.duty_of(failed), Some(ServerDuty::Retired(_))));
+    let step = fixture.round(&[(primary, ServerStage::InSync), (failed, ServerStage::Deleted)]);
 
     assert_eq!(step, Some(ReplicationStep::Forget(failed)));
 }
@@ -257,17 +189,8 @@ fn removing_the_machine_of_a_primary_loses_nothing_if_its_standby_is_in_sync() {
     silence(&mut fixture.world, node);
     lead_for(&mut fixture.world, 20_000);
 
-    fixture
-        .world
-        .apply(&Command::DrainNode(DrainNode { node }))
-        .unwrap();
-    fixture
-        .world
-        .apply(&Command::RemoveNode(RemoveNode {
-            node,
-            loses_data: false,
-        }))
-        .unwrap();
+    fixture.world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
+    fixture.world.apply(&Command::RemoveNode(RemoveNode { node, loses_data: false })).unwrap();
 
     assert_eq!(fixture.data_node(), Some(standby));
     assert_eq!(fixture.duty_of(standby), Some(ServerDuty::Alone(None)));
@@ -279,10 +202,7 @@ fn cluster_from_an_old_backup_learns_of_a_later_failover() {
     let (mut fixture, standby) = Fixture::paired();
     let later = fixture.epoch() + 1_000;
 
-    let stages = [
-        (fixture.primary, ServerStage::Streaming),
-        (standby, ServerStage::InSync),
-    ];
+    let stages = [(fixture.primary, ServerStage::Streaming), (standby, ServerStage::InSync)];
     fixture.round_with(&stages, |status| status.epoch = later);
 
     assert_eq!(fixture.data_node(), Some(standby));
@@ -292,48 +212,17 @@ fn cluster_from_an_old_backup_learns_of_a_later_failover() {
 #[test]
 fn major_upgrade_is_refused_until_the_standby_is_gone() {
     let (mut fixture, standby) = Fixture::paired();
-    let upgrade = UpgradeServer {
-        application: SHOP,
-        service: name(),
-        undo: false,
-        to: Some(18),
-    };
+    let upgrade = UpgradeServer { application: SHOP, service: name(), undo: false, to: Some(18) };
     let upgrade = Command::UpgradeServer(upgrade);
 
-    assert!(
-        fixture
-            .world
-            .apply(&upgrade)
-            .unwrap_err()
-            .message
-            .contains("--off")
-    );
-    let unwanted = SetStandby {
-        application: SHOP,
-        service: name(),
-        is_wanted: false,
-    };
+    assert!(fixture.world.apply(&upgrade).unwrap_err().message.contains("--off"));
+    let unwanted = SetStandby { application: SHOP, service: name(), is_wanted: false };
     fixture.world.apply(&Command::SetStandby(unwanted)).unwrap();
-    assert!(
-        fixture
-            .world
-            .apply(&upgrade)
-            .unwrap_err()
-            .message
-            .contains("being removed")
-    );
+    assert!(fixture.world.apply(&upgrade).unwrap_err().message.contains("being removed"));
     for _ in 0..2 {
-        fixture.round(&[
-            (fixture.primary, ServerStage::Serving),
-            (standby, ServerStage::Deleted),
-        ]);
+        fixture.round(&[(fixture.primary, ServerStage::Serving), (standby, ServerStage::Deleted)]);
     }
-    assert!(
-        fixture
-            .world
-            .apply(&super::upgrades::upgrade(false))
-            .is_ok()
-    );
+    assert!(fixture.world.apply(&super::upgrades::upgrade(false)).is_ok());
 }
 
 #[test]
@@ -351,17 +240,11 @@ fn standby_without_data_is_not_promoted() {
 fn shutdown_waits_only_until_primary_and_standby_have_switched() {
     let (mut fixture, standby) = Fixture::paired();
     let node = fixture.primary;
-    fixture
-        .world
-        .apply(&Command::DrainForShutdown(DrainForShutdown { node }))
-        .unwrap();
+    fixture.world.apply(&Command::DrainForShutdown(DrainForShutdown { node })).unwrap();
     lead_for(&mut fixture.world, 60_000);
     assert_eq!(fixture.world.state.movable_instances_on(node), 1);
 
-    fixture.round(&[
-        (node, ServerStage::InSync),
-        (standby, ServerStage::Streaming),
-    ]);
+    fixture.round(&[(node, ServerStage::InSync), (standby, ServerStage::Streaming)]);
 
     assert_eq!(fixture.data_node(), Some(standby));
     assert_eq!(fixture.world.state.movable_instances_on(node), 0);
@@ -369,12 +252,7 @@ fn shutdown_waits_only_until_primary_and_standby_have_switched() {
 
 #[test]
 fn election_as_its_node_returns_does_not_replace_the_primary() {
-    let (
-        Fixture {
-            mut world, primary, ..
-        },
-        _,
-    ) = Fixture::paired();
+    let (Fixture { mut world, primary, .. }, _) = Fixture::paired();
     let servers = |world: &World| {
         let server = &world.state.applications()[&SERVER];
         server.versions[&server.current.unwrap()].instances.clone()
@@ -384,10 +262,7 @@ fn election_as_its_node_returns_does_not_replace_the_primary() {
     world.run_for(10_000);
     let heard = Act {
         computed_at: world.state.applied(),
-        actions: vec![Action::MarkHeard {
-            node: primary,
-            role: Role::Heart,
-        }],
+        actions: vec![Action::MarkHeard { node: primary, role: Role::Heart }],
     };
     world.apply(&Command::Act(heard)).unwrap();
 

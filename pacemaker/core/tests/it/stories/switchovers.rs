@@ -6,8 +6,8 @@ use common::instance::InstanceState;
 use common::job::{JobState, StepName};
 use common::time::Span;
 use pacemaker_core::command::{
-    AbortJob, Command, DecideCrons, DrainNode, Outcome, PromoteVersion, RejectionCode,
-    ReportCronRuns, Restart, Rollback, Scale, StartCronRun, StartVersion,
+    AbortJob, Command, DecideCrons, DrainNode, Outcome, PromoteVersion, RejectionCode, ReportCronRuns, Restart,
+    Rollback, Scale, StartCronRun, StartVersion,
 };
 
 use crate::crons::world::cron;
@@ -26,18 +26,17 @@ fn second_version_takes_over_and_the_first_stays_warm_for_the_watch_window() {
     let second = world.deploy_ok(&hello(2));
 
     assert_eq!(current(&world, first.application), Some(second.version));
-    assert_eq!(
-        versions_in(world.state.routes().lookup(MAIN).unwrap()),
-        [second.version.0]
-    );
+    assert_eq!(versions_in(world.state.routes().lookup(MAIN).unwrap()), [second.version.0]);
     assert_eq!(state_of(&world, first), VersionState::Running);
     world.run_for(SETTINGS.watch_window.0 / 2);
     assert_eq!(state_of(&world, first), VersionState::Running);
     world.eventually("the first version stops", 10_000, |world| {
         state_of(world, first) == VersionState::Ready
-            && world.state.instances().values().all(|instance| {
-                instance.version != first.version || instance.seen.state == InstanceState::Stopped
-            })
+            && world
+                .state
+                .instances()
+                .values()
+                .all(|instance| instance.version != first.version || instance.seen.state == InstanceState::Stopped)
     });
 }
 
@@ -51,9 +50,7 @@ fn retired_version_is_stopped_only_when_its_cron_has_ended() {
 
     let is_stopped = |world: &World| {
         let mut instances = world.state.instances().values();
-        instances.all(|instance| {
-            instance.version != first.version || instance.seen.state == InstanceState::Stopped
-        })
+        instances.all(|instance| instance.version != first.version || instance.seen.state == InstanceState::Stopped)
     };
     assert_eq!(state_of(&world, first), VersionState::Ready);
     assert!(!is_stopped(&world));
@@ -67,10 +64,7 @@ fn retired_version_is_stopped_only_when_its_cron_has_ended() {
         result: CronResult::Succeeded,
         words: String::new(),
     };
-    let command = Command::ReportCronRuns(ReportCronRuns {
-        runner: NodeId(9),
-        reports: vec![report],
-    });
+    let command = Command::ReportCronRuns(ReportCronRuns { runner: NodeId(9), reports: vec![report] });
     world.apply(&command).unwrap();
     world.eventually("the first version stops", 10_000, is_stopped);
 }
@@ -82,9 +76,7 @@ fn drain_waits_for_a_cron_only_for_a_limited_time() {
     let node = instances.map(|instance| instance.node).next().unwrap();
     let old: Vec<_> = world.state.instances().keys().copied().collect();
 
-    world
-        .apply(&Command::DrainNode(DrainNode { node }))
-        .unwrap();
+    world.apply(&Command::DrainNode(DrainNode { node })).unwrap();
 
     let is_running = |world: &World| {
         let instance = world.state.instances().get(&old[0]);
@@ -131,9 +123,7 @@ fn rollback_within_the_window_starts_nothing() {
     let before = world.now;
 
     let application = first.application;
-    let outcome = world
-        .apply(&Command::Rollback(Rollback { application }))
-        .unwrap();
+    let outcome = world.apply(&Command::Rollback(Rollback { application })).unwrap();
     let job = world.finish(job_of(&outcome));
 
     assert_eq!(job.state, JobState::Succeeded);
@@ -151,17 +141,12 @@ fn rollback_after_the_window_starts_the_old_version_again() {
     assert_eq!(state_of(&world, first), VersionState::Ready);
 
     let application = first.application;
-    let outcome = world
-        .apply(&Command::Rollback(Rollback { application }))
-        .unwrap();
+    let outcome = world.apply(&Command::Rollback(Rollback { application })).unwrap();
     let job = world.finish(job_of(&outcome));
 
     assert_eq!(job.state, JobState::Succeeded);
     assert_eq!(current(&world, application), Some(first.version));
-    assert_eq!(
-        world.state.applications()[&application].previous,
-        Some(second.version)
-    );
+    assert_eq!(world.state.applications()[&application].previous, Some(second.version));
 }
 
 #[test]
@@ -169,11 +154,7 @@ fn rollback_without_an_earlier_version_is_refused() {
     let mut world = World::new(5, 1);
     let target = world.deploy_ok(&hello(1));
 
-    let refusal = world
-        .apply(&Command::Rollback(Rollback {
-            application: target.application,
-        }))
-        .unwrap_err();
+    let refusal = world.apply(&Command::Rollback(Rollback { application: target.application })).unwrap_err();
 
     assert_eq!(refusal.code, RejectionCode::NothingToRollBack);
 }
@@ -181,10 +162,7 @@ fn rollback_without_an_earlier_version_is_refused() {
 #[test]
 fn exclusive_type_stops_before_its_successor_starts_and_requests_are_held() {
     let mut world = World::new(20, 2);
-    let spec = version_spec(
-        "single",
-        vec![exclusive_type("one", 1), instance_type("web", 1)],
-    );
+    let spec = version_spec("single", vec![exclusive_type("one", 1), instance_type("web", 1)]);
     world.deploy_ok(&spec);
     let name = "one.single.default.cluster.test";
     let mut was_held = false;
@@ -208,15 +186,10 @@ fn exclusive_type_stops_before_its_successor_starts_and_requests_are_held() {
 #[test]
 fn exclusive_type_that_fails_to_start_rolls_back_to_the_old_release() {
     let mut world = World::new(21, 1);
-    let spec = version_spec(
-        "single",
-        vec![exclusive_type("one", 1), instance_type("web", 1)],
-    );
+    let spec = version_spec("single", vec![exclusive_type("one", 1), instance_type("web", 1)]);
     let first = world.deploy_ok(&spec);
 
-    let (job, _) = world
-        .deploy(&spec, Behaviour::FailsExclusively, true)
-        .unwrap();
+    let (job, _) = world.deploy(&spec, Behaviour::FailsExclusively, true).unwrap();
     let job = world.finish(job);
 
     assert_eq!(job.state, JobState::Failed);
@@ -253,12 +226,7 @@ fn switch_waits_for_every_live_router_and_for_no_dead_one() {
     world.run_for(10_000);
 
     let step = |world: &World| {
-        world
-            .job(job)
-            .steps
-            .iter()
-            .find(|step| step.state != JobState::Succeeded)
-            .map(|step| step.name)
+        world.job(job).steps.iter().find(|step| step.state != JobState::Succeeded).map(|step| step.name)
     };
     assert_eq!(step(&world), Some(StepName::Route));
     assert_eq!(current(&world, first.application), Some(first.version));
@@ -301,9 +269,7 @@ fn version_that_is_being_started_keeps_its_instances_when_a_window_ends() {
     }
     world.deploy_ok(&hello(1));
 
-    let outcome = world
-        .apply(&Command::StartVersion(StartVersion(oldest)))
-        .unwrap();
+    let outcome = world.apply(&Command::StartVersion(StartVersion(oldest))).unwrap();
     let job = world.finish(job_of(&outcome));
     world.run_for(SETTINGS.watch_window.0 + 3_000);
 
@@ -319,9 +285,7 @@ fn started_version_is_promoted_without_another_start() {
     world.finish(job);
     let instances = world.state.instances().len();
 
-    let outcome = world
-        .apply(&Command::PromoteVersion(PromoteVersion(second)))
-        .unwrap();
+    let outcome = world.apply(&Command::PromoteVersion(PromoteVersion(second))).unwrap();
     let job = world.finish(job_of(&outcome));
 
     assert_eq!(job.state, JobState::Succeeded);
@@ -346,18 +310,14 @@ fn restart_redeploys_the_current_release_and_rollback_skips_restarts() {
     let first = world.deploy_ok(&hello(1));
     let second = world.deploy_ok(&hello(1));
     let application = first.application;
-    let scale = Command::Scale(Scale {
-        application,
-        quantities: [(InstanceTypeName::parse("web").unwrap(), 3)].into(),
-    });
+    let scale =
+        Command::Scale(Scale { application, quantities: [(InstanceTypeName::parse("web").unwrap(), 3)].into() });
     world.apply(&scale).unwrap();
     world.run_for(5_000);
 
     for _ in 0..2 {
         let before = current(&world, application).unwrap();
-        let outcome = world
-            .apply(&Command::Restart(Restart { application }))
-            .unwrap();
+        let outcome = world.apply(&Command::Restart(Restart { application })).unwrap();
         let job = world.finish(job_of(&outcome));
 
         assert_eq!(job.state, JobState::Succeeded);
@@ -383,9 +343,7 @@ fn restart_redeploys_the_current_release_and_rollback_skips_restarts() {
     }
     assert!(current(&world, application) > Some(second.version));
 
-    let outcome = world
-        .apply(&Command::Rollback(Rollback { application }))
-        .unwrap();
+    let outcome = world.apply(&Command::Rollback(Rollback { application })).unwrap();
     assert_eq!(world.finish(job_of(&outcome)).state, JobState::Succeeded);
     assert_eq!(current(&world, application), Some(first.version));
 }
@@ -396,15 +354,9 @@ fn restart_that_does_not_come_up_changes_nothing() {
     let target = world.deploy_ok(&hello(1));
     let application = target.application;
     let routes = world.state.routes();
-    let outcome = world
-        .apply(&Command::Restart(Restart { application }))
-        .unwrap();
+    let outcome = world.apply(&Command::Restart(Restart { application })).unwrap();
 
-    world
-        .apply(&Command::AbortJob(AbortJob {
-            job: job_of(&outcome),
-        }))
-        .unwrap();
+    world.apply(&Command::AbortJob(AbortJob { job: job_of(&outcome) })).unwrap();
     world.run_for(20_000);
 
     assert_eq!(current(&world, application), Some(target.version));

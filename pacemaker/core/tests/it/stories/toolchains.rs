@@ -23,12 +23,8 @@ fn arrange() -> (World, VersionSpec, Toolchain) {
     for (number, architecture) in [(1, "aarch64"), (2, "x86_64")] {
         let mut description = node(number, &[Role::Heart, Role::Router]);
         let abilities = PluginName::parse(runtime::IMAGE).unwrap();
-        description
-            .runtimes
-            .insert(abilities, vec![architecture.to_owned()]);
-        world
-            .apply(&Command::RegisterNode(RegisterNode { description }))
-            .unwrap();
+        description.runtimes.insert(abilities, vec![architecture.to_owned()]);
+        world.apply(&Command::RegisterNode(RegisterNode { description })).unwrap();
     }
     let toolchain = Toolchain {
         name: "node".to_owned(),
@@ -37,10 +33,7 @@ fn arrange() -> (World, VersionSpec, Toolchain) {
         package: world.upload("Node.js"),
     };
     let mut spec = version_spec("shop", vec![instance_type("web", 2)]);
-    spec.set_tools(&[ToolSpec {
-        toolchain: Some(toolchain.clone()),
-        ..ToolSpec::new("node", "24")
-    }]);
+    spec.set_tools(&[ToolSpec { toolchain: Some(toolchain.clone()), ..ToolSpec::new("node", "24") }]);
     (world, spec, toolchain)
 }
 
@@ -50,14 +43,7 @@ fn release_runs_only_on_the_architecture_of_its_toolchain() {
 
     world.deploy_ok(&spec);
 
-    let count = |node| {
-        world
-            .state
-            .assignment(NodeId(node), 1)
-            .unwrap()
-            .instances
-            .len()
-    };
+    let count = |node| world.state.assignment(NodeId(node), 1).unwrap().instances.len();
     assert_eq!([count(1), count(2)], [0, 2]);
 }
 
@@ -95,13 +81,7 @@ fn arrange_updates() -> (World, NodeReports) {
         ..HeartReport::default()
     };
     let mut reports = NodeReports::default();
-    reports.hearts.insert(
-        NodeId(2),
-        NodeReport {
-            at: world.now,
-            report,
-        },
-    );
+    reports.hearts.insert(NodeId(2), NodeReport { at: world.now, report });
     (world, reports)
 }
 
@@ -127,16 +107,10 @@ fn outdated_list_is_sent_at_most_weekly() {
     let counts = [1, 2, 7, 8].map(|day| {
         let now = world.now.after(Span::seconds(day * 24 * 3_600));
         let present = Vec::from_iter(world.state.outdated_alert(&reports, now));
-        let record = RecordIncidents {
-            present,
-            over: Vec::new(),
-        };
+        let record = RecordIncidents { present, over: Vec::new() };
         world.apply(&Command::RecordIncidents(record)).unwrap();
         record_alerts(&mut world);
-        titles(&world, channel)
-            .concat()
-            .matches("Updates are due")
-            .count()
+        titles(&world, channel).concat().matches("Updates are due").count()
     });
 
     assert_eq!(counts, [1, 1, 1, 2]);
@@ -146,11 +120,8 @@ fn outdated_list_is_sent_at_most_weekly() {
 fn old_recipe_is_listed_with_its_command() {
     let mut world = World::new(1, 1);
     let mut spec = version_spec("code", vec![instance_type("web", 1)]);
-    spec.recipe = Some(RecipeVersion {
-        name: "gitea".parse().unwrap(),
-        version: "1.0".to_owned(),
-        supported_until: None,
-    });
+    spec.recipe =
+        Some(RecipeVersion { name: "gitea".parse().unwrap(), version: "1.0".to_owned(), supported_until: None });
     world.deploy_ok(&spec);
 
     let rows = world.state.outdated(&NodeReports::default(), world.now);

@@ -6,9 +6,7 @@ use common::job::JobState;
 use common::manifest::runtime::IMAGE;
 use common::manifest::service::{ATTACHED, FILESYSTEM, POSTGRES};
 use common::node::Role;
-use pacemaker_core::command::{
-    AbortJob, AttachService, Command, Deploy, RegisterNode, Restart, Rollback,
-};
+use pacemaker_core::command::{AbortJob, AttachService, Command, Deploy, RegisterNode, Restart, Rollback};
 use pacemaker_core::records::backups::BackupLocation;
 use pacemaker_core::records::services::ServiceReference;
 use pacemaker_core::records::settings::{Sealed, Value};
@@ -28,10 +26,7 @@ fn stopped_for_update(behaviour: Behaviour) -> (World, JobId) {
         hostnames: Vec::new(),
         ..spec.instance_types[0].clone()
     });
-    let spec = VersionSpec {
-        backs_up: true,
-        ..spec
-    };
+    let spec = VersionSpec { backs_up: true, ..spec };
     world.deploy(&spec, Behaviour::Good, true).unwrap();
     lead_for(&mut world, 10_000);
     let (job, _) = world.deploy(&spec, behaviour, true).unwrap();
@@ -44,9 +39,7 @@ fn wanted(world: &World) -> Vec<String> {
     let nodes = (1..=3).filter_map(|node| world.state.assignment(NodeId(node), 0));
     let instances = nodes.flat_map(|assignment| assignment.instances);
     let running = instances.filter(|one| one.goal == common::instance::InstanceGoal::Running);
-    let mut all: Vec<String> = running
-        .map(|one| format!("{} {}", one.subject.version, one.instance_type))
-        .collect();
+    let mut all: Vec<String> = running.map(|one| format!("{} {}", one.subject.version, one.instance_type)).collect();
     all.sort();
     all
 }
@@ -90,16 +83,10 @@ fn rollback_after_an_update_warns_about_the_data_and_names_its_set() {
     world.finish(job);
     let rollback = Command::Rollback(Rollback { application: SHOP });
 
-    let rehearsal = world
-        .state
-        .clone()
-        .rehearse(&[rollback], world.now, &world.reports);
+    let rehearsal = world.state.clone().rehearse(&[rollback], world.now, &world.reports);
 
     let comparison = rehearsal.unwrap().comparison;
-    let warning = comparison
-        .iter()
-        .find(|effect| effect.needs_consent())
-        .unwrap();
+    let warning = comparison.iter().find(|effect| effect.needs_consent()).unwrap();
     assert!(warning.text.contains("--all=1`"), "{warning:?}");
 }
 
@@ -111,10 +98,7 @@ fn failed_update_restores_the_set_before_the_old_release_runs() {
     lead_for(&mut world, 10_000);
 
     let failure = world.job(job).failure.clone().unwrap();
-    assert!(
-        failure.message.contains("goes back to set 1"),
-        "{failure:?}"
-    );
+    assert!(failure.message.contains("goes back to set 1"), "{failure:?}");
     assert!(world.state.wanted_backups()[0].order.source().is_some());
     assert_eq!((wanted(&world), holds_requests(&world)), (vec![], true));
     let versions = &world.state.applications()[&SHOP].versions;
@@ -150,14 +134,8 @@ fn data_that_another_application_uses_does_not_go_back() {
     let attach = Command::AttachService(AttachService {
         application: other.application,
         name: name(),
-        service: Some(ServiceSpec {
-            plugin: PluginName::parse(ATTACHED).unwrap(),
-            ..spec.services[0].clone()
-        }),
-        of: Some(ServiceReference {
-            application: SHOP,
-            service: name(),
-        }),
+        service: Some(ServiceSpec { plugin: PluginName::parse(ATTACHED).unwrap(), ..spec.services[0].clone() }),
+        of: Some(ServiceReference { application: SHOP, service: name() }),
     });
     world.apply(&attach).unwrap();
     lead_for(&mut world, 10_000);

@@ -20,22 +20,12 @@ const SERVER: ApplicationId = ApplicationId(2);
 const DAY: u64 = 24 * 60 * 60;
 
 pub(super) fn upgrade(undo: bool) -> Command {
-    Command::UpgradeServer(UpgradeServer {
-        application: SHOP,
-        service: name(),
-        undo,
-        to: None,
-    })
+    Command::UpgradeServer(UpgradeServer { application: SHOP, service: name(), undo, to: None })
 }
 
 fn step(world: &World, outcome: UpgradeOutcome) -> Command {
     let (_, upgrade) = world.state.upgrade_of(SERVER).unwrap();
-    Command::RecordUpgrade(RecordUpgrade {
-        server: SERVER,
-        order: upgrade.order,
-        step: upgrade.step,
-        outcome,
-    })
+    Command::RecordUpgrade(RecordUpgrade { server: SERVER, order: upgrade.order, step: upgrade.step, outcome })
 }
 
 pub(super) fn apply_step(world: &mut World, outcome: UpgradeOutcome) {
@@ -135,11 +125,7 @@ fn points_do_not_rely_on_the_archive_that_an_upgrade_ends() {
 fn outdated_database_gets_the_command_for_its_service() {
     let world = backing_up();
     let postgres = Tool::of_runtime("paasmaker.server.postgres").unwrap();
-    let mut tool = ToolView {
-        name: postgres.name.to_owned(),
-        version: "18.1".to_owned(),
-        ..ToolView::default()
-    };
+    let mut tool = ToolView { name: postgres.name.to_owned(), version: "18.1".to_owned(), ..ToolView::default() };
 
     world.state.assess_tool(SERVER, &mut tool, world.now);
 

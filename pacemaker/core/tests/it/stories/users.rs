@@ -10,8 +10,8 @@ use common::secret::Secret;
 use common::time::{Span, Timestamp};
 use common::workspace::WorkspaceLimits;
 use pacemaker_core::command::{
-    ChangeSettings, Command, CreateToken, DeleteApplication, InviteUser, LimitWorkspace, LogIn,
-    RejectionCode, RemoveUser, RevokeToken, Scale, SetRole, SetSecondFactor,
+    ChangeSettings, Command, CreateToken, DeleteApplication, InviteUser, LimitWorkspace, LogIn, RejectionCode,
+    RemoveUser, RevokeToken, Scale, SetRole, SetSecondFactor,
 };
 use pacemaker_core::users::{Claims, Grantee, Proof};
 
@@ -32,10 +32,7 @@ fn token(name: &str, role: UserRole, scope: Scope) -> Command {
 }
 
 fn authored_by(name: &str, key: &str, command: Command) -> Command {
-    let author = Author {
-        name: name.to_owned(),
-        address: None,
-    };
+    let author = Author { name: name.to_owned(), address: None };
     command.with_key(key).with_author(Some(author))
 }
 
@@ -67,32 +64,17 @@ fn workspace_keeps_the_audit_log_of_a_deleted_application() {
     let target = world.deploy_ok(&version_spec("hello", vec![instance_type("web", 1)]));
     let application = target.application;
     let workspace = Scope::Workspace(world.state.applications()[&application].workspace);
-    let scale = Command::Scale(Scale {
-        application,
-        quantities: [(instance_type("web", 1).name, 3)].into(),
-    });
-    world
-        .apply(&authored_by("laura", "1", scale.clone()))
-        .unwrap();
+    let scale = Command::Scale(Scale { application, quantities: [(instance_type("web", 1).name, 3)].into() });
+    world.apply(&authored_by("laura", "1", scale.clone())).unwrap();
     // Repeated, it is done once, and told once.
     world.apply(&authored_by("laura", "1", scale)).unwrap();
     let delete = Command::DeleteApplication(DeleteApplication { application });
     world.apply(&authored_by("omar", "2", delete)).unwrap();
-    world.eventually("it is gone", 60_000, |world| {
-        !world.state.applications().contains_key(&application)
-    });
-    world
-        .apply(&authored_by(
-            "laura",
-            "3",
-            token("ina", UserRole::Viewer, Scope::Cluster),
-        ))
-        .unwrap();
+    world.eventually("it is gone", 60_000, |world| !world.state.applications().contains_key(&application));
+    world.apply(&authored_by("laura", "3", token("ina", UserRole::Viewer, Scope::Cluster))).unwrap();
 
     let audit_lines = |role: UserRole, scope: Scope| {
-        let can_see = |state: &pacemaker_core::State, needed, location| {
-            role >= needed && state.covers(scope, location)
-        };
+        let can_see = |state: &pacemaker_core::State, needed, location| role >= needed && state.covers(scope, location);
         let changes = world.state.changes(ChangeFilter::default(), 10, can_see);
         let lines = changes.into_iter().map(|change| {
             let name = change.application.unwrap_or_default();
@@ -100,10 +82,7 @@ fn workspace_keeps_the_audit_log_of_a_deleted_application() {
         });
         lines.collect::<Vec<String>>()
     };
-    let both = [
-        "omar deleted; release 1 was current hello",
-        "laura scaled `web` from 1 to 3 hello",
-    ];
+    let both = ["omar deleted; release 1 was current hello", "laura scaled `web` from 1 to 3 hello"];
     assert_eq!(audit_lines(UserRole::Viewer, workspace), both);
     assert_eq!(audit_lines(UserRole::Operator, Scope::Cluster), both);
     assert_eq!(audit_lines(UserRole::Admin, Scope::Cluster).len(), 3);
@@ -122,10 +101,7 @@ fn audit_entry_names_the_application_that_it_created() {
     world.apply(&authored_by("laura", "1", set)).unwrap();
 
     let application = *world.state.applications().keys().next().unwrap();
-    let filter = ChangeFilter {
-        application: Some(application),
-        ..ChangeFilter::default()
-    };
+    let filter = ChangeFilter { application: Some(application), ..ChangeFilter::default() };
     let changes = world.state.changes(filter, 10, |_, _, _| true);
     let names = changes.iter().map(|change| change.application.as_deref());
     assert_eq!(names.collect::<Vec<_>>(), [Some("shpo")]);
@@ -163,21 +139,13 @@ pub(super) fn password(hash: &str) -> Proof {
 #[test]
 fn removing_a_user_revokes_all_their_sessions_and_tokens() {
     let mut world = World::new(1, 1);
-    let developer = Grant {
-        role: UserRole::Developer,
-        scope: Scope::Cluster,
-    };
+    let developer = Grant { role: UserRole::Developer, scope: Scope::Cluster };
     world.apply(&invite("ada", Some(developer))).unwrap();
     let first_login = log_in("ada", "one", invited("ada"), Some("hash"));
     world.apply(&first_login).unwrap();
     let again = log_in("ada", "two", invited("ada"), Some("other hash"));
-    assert_eq!(
-        world.apply(&again).unwrap_err().code,
-        RejectionCode::LoginRefused
-    );
-    world
-        .apply(&log_in("ada", "two", password("hash"), None))
-        .unwrap();
+    assert_eq!(world.apply(&again).unwrap_err().code, RejectionCode::LoginRefused);
+    world.apply(&log_in("ada", "two", password("hash"), None)).unwrap();
     let Command::CreateToken(mut own_token) = token("ci", UserRole::Admin, Scope::Cluster) else {
         panic!("it makes a token");
     };
@@ -199,10 +167,7 @@ fn removing_a_user_revokes_all_their_sessions_and_tokens() {
     world.apply(&demote).unwrap();
     assert!(allows(&world, UserRole::Viewer) && !allows(&world, UserRole::Developer));
 
-    let remove = Command::RemoveUser(RemoveUser {
-        person: "ada".parse().unwrap(),
-        keeps_tokens: false,
-    });
+    let remove = Command::RemoveUser(RemoveUser { person: "ada".parse().unwrap(), keeps_tokens: false });
     world.apply(&remove).unwrap();
     for secret in ["one", "two", "ci"] {
         let hash = Digest::of(secret.as_bytes());
@@ -212,11 +177,7 @@ fn removing_a_user_revokes_all_their_sessions_and_tokens() {
 
 fn code(key: &str, step: u64) -> SecondFactor {
     let key = Sealed(key.to_owned());
-    SecondFactor {
-        key,
-        step,
-        recovery: Vec::new(),
-    }
+    SecondFactor { key, step, recovery: Vec::new() }
 }
 
 /// A cluster in which `ada` has set up a second factor with the code of step 10, in the session `one`.
@@ -287,10 +248,7 @@ fn changing_the_password_ends_existing_sessions() {
     let counts = |secret: &[u8]| world.state.holder(Digest::of(secret).as_str()).is_some();
     assert!(!counts(b"one") && counts(b"two"));
     let old = log_in("ada", "three", password("hash"), None);
-    assert_eq!(
-        world.apply(&old).unwrap_err().code,
-        RejectionCode::LoginRefused
-    );
+    assert_eq!(world.apply(&old).unwrap_err().code, RejectionCode::LoginRefused);
 }
 
 #[test]
@@ -300,10 +258,7 @@ fn provider_login_admits_known_users_and_cannot_be_replayed() {
         Proof::Provider(Claims {
             subject: subject.to_owned(),
             is_verified,
-            groups: groups
-                .iter()
-                .map(|&group| group.to_owned())
-                .collect::<BTreeSet<_>>(),
+            groups: groups.iter().map(|&group| group.to_owned()).collect::<BTreeSet<_>>(),
             said: Digest::of(output.as_bytes()),
         })
     };
@@ -313,50 +268,18 @@ fn provider_login_admits_known_users_and_cannot_be_replayed() {
         scope: Scope::Cluster,
     });
     world.apply(&group).unwrap();
-    world
-        .apply(&invite("omar@example.com", Some(Grant::ALL)))
-        .unwrap();
+    world.apply(&invite("omar@example.com", Some(Grant::ALL))).unwrap();
 
     for (user, secret, proof, is_allowed) in [
-        (
-            "ada@example.com",
-            "1",
-            claims("1", true, &["developers"], "a"),
-            true,
-        ),
+        ("ada@example.com", "1", claims("1", true, &["developers"], "a"), true),
         // The same token of the provider again, from a thief.
-        (
-            "ada@example.com",
-            "2",
-            claims("1", true, &["developers"], "a"),
-            false,
-        ),
-        (
-            "ada@example.com",
-            "3",
-            claims("1", true, &["developers"], "b"),
-            true,
-        ),
+        ("ada@example.com", "2", claims("1", true, &["developers"], "a"), false),
+        ("ada@example.com", "3", claims("1", true, &["developers"], "b"), true),
         // Somebody else with the same address.
-        (
-            "ada@example.com",
-            "4",
-            claims("2", true, &["developers"], "c"),
-            false,
-        ),
-        (
-            "eve@example.com",
-            "5",
-            claims("3", true, &["guests"], "d"),
-            false,
-        ),
+        ("ada@example.com", "4", claims("2", true, &["developers"], "c"), false),
+        ("eve@example.com", "5", claims("3", true, &["guests"], "d"), false),
         // An address that the provider has not made sure of is nobody's.
-        (
-            "omar@example.com",
-            "6",
-            claims("4", false, &["developers"], "e"),
-            false,
-        ),
+        ("omar@example.com", "6", claims("4", false, &["developers"], "e"), false),
         ("omar@example.com", "7", claims("5", true, &[], "f"), true),
     ] {
         let result = world.apply(&log_in(user, secret, proof, None));
@@ -368,30 +291,18 @@ fn provider_login_admits_known_users_and_cannot_be_replayed() {
 #[test]
 fn last_administrator_cannot_be_removed() {
     let mut world = World::new(1, 1);
-    world
-        .apply(&token("first", UserRole::Admin, Scope::Cluster))
-        .unwrap();
+    world.apply(&token("first", UserRole::Admin, Scope::Cluster)).unwrap();
     world.apply(&invite("ada", Some(Grant::ALL))).unwrap();
     let (tokens, _) = world.state.access_tokens();
-    let revoke = Command::RevokeToken(RevokeToken {
-        token: tokens[0].id,
-    });
+    let revoke = Command::RevokeToken(RevokeToken { token: tokens[0].id });
     // Whoever was only invited may never come.
     assert_eq!(world.apply(&revoke).unwrap_err().code, RejectionCode::Busy);
-    world
-        .apply(&log_in("ada", "one", invited("ada"), Some("hash")))
-        .unwrap();
+    world.apply(&log_in("ada", "one", invited("ada"), Some("hash"))).unwrap();
     world.apply(&revoke).unwrap();
 
-    let remove = Command::RemoveUser(RemoveUser {
-        person: "ada".parse().unwrap(),
-        keeps_tokens: false,
-    });
-    let demote = Command::SetRole(SetRole {
-        of: Grantee::Person("ada".parse().unwrap()),
-        role: None,
-        scope: Scope::Cluster,
-    });
+    let remove = Command::RemoveUser(RemoveUser { person: "ada".parse().unwrap(), keeps_tokens: false });
+    let demote =
+        Command::SetRole(SetRole { of: Grantee::Person("ada".parse().unwrap()), role: None, scope: Scope::Cluster });
     for command in [remove, demote] {
         assert_eq!(world.apply(&command).unwrap_err().code, RejectionCode::Busy);
     }
@@ -405,11 +316,7 @@ fn workspace_cannot_exceed_its_limits() {
     let limit = |instances, services| {
         Command::LimitWorkspace(LimitWorkspace {
             workspace: workspace.clone(),
-            limits: WorkspaceLimits {
-                instances,
-                memory: None,
-                services,
-            },
+            limits: WorkspaceLimits { instances, memory: None, services },
         })
     };
     let scale = |count| {
@@ -423,10 +330,7 @@ fn workspace_cannot_exceed_its_limits() {
     world.apply(&scale(3)).unwrap();
     let refused = world.apply(&scale(4)).unwrap_err();
     assert_eq!(refused.code, RejectionCode::LimitExceeded);
-    assert!(
-        refused.message.contains("may have 3 instances"),
-        "{refused}"
-    );
+    assert!(refused.message.contains("may have 3 instances"), "{refused}");
     // What is there goes on, and may become less.
     world.apply(&limit(Some(1), None)).unwrap();
     world.apply(&scale(2)).unwrap();

@@ -17,22 +17,13 @@ use super::notified_endings::connect;
 use crate::world::World;
 
 fn polling() -> Watch {
-    Watch {
-        polls: true,
-        ..Watch::default()
-    }
+    Watch { polls: true, ..Watch::default() }
 }
 
 /// Records a look that has found a commit. Returns the fetch that is then pending.
 fn look(world: &mut World, application: ApplicationId, began: Generation) -> Option<Generation> {
     let outcome = Ok(("c0ffee".to_owned(), Verdict::Deploy));
-    let look = RecordLook {
-        application,
-        began,
-        forge: None,
-        outcome,
-        findings: None,
-    };
+    let look = RecordLook { application, began, forge: None, outcome, findings: None };
     world.apply(&Command::RecordLook(look)).unwrap();
     let wanted = &world.state.repository(application).unwrap().wanted;
     wanted.get(&BRANCH).map(|fetch| fetch.asked)
@@ -72,14 +63,7 @@ fn look_that_began_before_a_reconnection_deploys_nothing() {
     connect(&mut world, application, polling());
     let began = world.state.applied();
 
-    connect(
-        &mut world,
-        application,
-        Watch {
-            waits_for_checks: true,
-            ..polling()
-        },
-    );
+    connect(&mut world, application, Watch { waits_for_checks: true, ..polling() });
 
     assert_eq!(look(&mut world, application, began), None);
 }
@@ -106,10 +90,7 @@ fn repository_that_fails_for_an_hour_is_reported() {
     world.now = failed_at.after(Span::seconds(61 * 60));
     record_alerts(&mut world);
 
-    assert_eq!(
-        titles(&world, channel),
-        ["could not read its repository for an hour"]
-    );
+    assert_eq!(titles(&world, channel), ["could not read its repository for an hour"]);
 }
 
 #[test]
@@ -118,21 +99,14 @@ fn polls_never_retry_a_broken_commit() {
     let application = world.deploy_ok(&hello(1)).application;
     connect(&mut world, application, polling());
     let began = world.state.applied();
-    let revision = Revision {
-        commit: "c0ffee".to_owned(),
-        author: String::new(),
-        subject: String::new(),
-        is_changed: false,
-    };
+    let revision =
+        Revision { commit: "c0ffee".to_owned(), author: String::new(), subject: String::new(), is_changed: false };
     let failed = RecordFetch {
         error: None,
         application,
         pull_request: BRANCH,
         asked: look(&mut world, application, began).unwrap(),
-        fetched: Fetched {
-            revision: Some(revision),
-            ..Fetched::default()
-        },
+        fetched: Fetched { revision: Some(revision), ..Fetched::default() },
         failure: Some("the build failed".to_owned()),
     };
 

@@ -31,12 +31,7 @@ fn complete(world: &mut World, command: &Command) {
 }
 
 fn has_weight(world: &World) -> bool {
-    world
-        .state
-        .routes()
-        .routes
-        .values()
-        .any(|route| route.weighted.is_some())
+    world.state.routes().routes.values().any(|route| route.weighted.is_some())
 }
 
 #[test]
@@ -54,27 +49,14 @@ fn workers_of_a_release_with_a_weight_wait_for_its_promotion() {
 
 #[test]
 fn a_release_gets_no_visitors_before_its_migration() {
-    let script = ShellScript {
-        commands: vec!["migrate".to_owned()],
-    };
-    let release = ReleaseSpec {
-        script,
-        instance_type: None,
-        timeout: Span::seconds(60),
-        env: [].into(),
-    };
-    let (mut world, _, second) = two_releases(&VersionSpec {
-        release: Some(release),
-        ..with_worker()
-    });
+    let script = ShellScript { commands: vec!["migrate".to_owned()] };
+    let release = ReleaseSpec { script, instance_type: None, timeout: Span::seconds(60), env: [].into() };
+    let (mut world, _, second) = two_releases(&VersionSpec { release: Some(release), ..with_worker() });
 
     let job = job_of(&world.apply(&set_weight(second)).unwrap());
     assert!(!has_weight(&world));
     world.apply(&Command::AbortJob(AbortJob { job })).unwrap();
-    assert_eq!(
-        world.state.applications()[&second.application].rules.trial,
-        None
-    );
+    assert_eq!(world.state.applications()[&second.application].rules.trial, None);
 
     complete(&mut world, &set_weight(second));
     assert!(has_weight(&world));
@@ -93,15 +75,11 @@ fn another_deployment_stops_the_release_with_a_weight() {
 
 #[test]
 fn an_exclusive_type_cannot_have_a_weight() {
-    let (mut world, _, second) =
-        two_releases(&version_spec("shop", vec![exclusive_type("web", 1)]));
+    let (mut world, _, second) = two_releases(&version_spec("shop", vec![exclusive_type("web", 1)]));
 
     let refused = world.apply(&set_weight(second)).unwrap_err();
 
-    assert!(
-        refused.to_string().contains("`web` is exclusive"),
-        "{refused}"
-    );
+    assert!(refused.to_string().contains("`web` is exclusive"), "{refused}");
 }
 
 #[test]
@@ -110,20 +88,10 @@ fn a_release_with_a_weight_is_scaled_with_the_current_one() {
     complete(&mut world, &set_weight(second));
 
     let quantities = [("web".parse().unwrap(), 3)].into();
-    world
-        .apply(&Command::Scale(Scale {
-            application: second.application,
-            quantities,
-        }))
-        .unwrap();
+    world.apply(&Command::Scale(Scale { application: second.application, quantities })).unwrap();
 
     world.eventually("the release has three backends", 5_000, |world| {
-        let mut weighted = world
-            .state
-            .routes()
-            .routes
-            .into_values()
-            .filter_map(|route| route.weighted);
+        let mut weighted = world.state.routes().routes.into_values().filter_map(|route| route.weighted);
         weighted.any(|one| one.route.backends.len() == 3)
     });
 }

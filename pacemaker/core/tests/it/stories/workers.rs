@@ -5,9 +5,7 @@ use common::id::VersionNumber;
 use common::instance::InstanceState;
 use common::job::JobState;
 use common::time::Span;
-use pacemaker_core::command::{
-    Command, RejectionCode, Restart, Rollback, StartVersion, StopVersion,
-};
+use pacemaker_core::command::{Command, RejectionCode, Restart, Rollback, StartVersion, StopVersion};
 
 use crate::generators::{instance_type, standalone_type, version_spec};
 use crate::world::{Behaviour, SETTINGS, World};
@@ -22,10 +20,7 @@ pub(super) fn with_worker() -> VersionSpec {
 
 /// The versions of which a worker is alive.
 fn worker_versions(world: &World) -> Vec<VersionNumber> {
-    let processes = world
-        .hearts
-        .values()
-        .flat_map(|heart| heart.processes.values());
+    let processes = world.hearts.values().flat_map(|heart| heart.processes.values());
     let mut versions: Vec<VersionNumber> = processes
         .filter(|process| process.is_alive && process.assigned.standalone)
         .map(|process| process.assigned.subject.version)
@@ -35,9 +30,7 @@ fn worker_versions(world: &World) -> Vec<VersionNumber> {
 }
 
 pub(super) fn work_only(world: &mut World, version: VersionNumber) {
-    world.eventually("one version works", 5_000, |world| {
-        worker_versions(world) == [version]
-    });
+    world.eventually("one version works", 5_000, |world| worker_versions(world) == [version]);
 }
 
 #[test]
@@ -58,8 +51,7 @@ fn old_workers_run_until_the_new_release_becomes_current() {
     assert_eq!(world.finish(job).state, JobState::Succeeded);
     let is_warm = |world: &World| {
         let mut instances = world.state.instances().values();
-        instances
-            .any(|one| one.version == first.version && one.seen.state == InstanceState::Running)
+        instances.any(|one| one.version == first.version && one.seen.state == InstanceState::Running)
     };
     assert!(is_warm(&world), "its web instance is kept for a rollback");
 }
@@ -73,9 +65,7 @@ fn rollback_waits_for_no_worker_and_starts_the_old_ones_again() {
     let (before, placed) = (world.now, world.state.instances().len());
 
     let application = first.application;
-    let outcome = world
-        .apply(&Command::Rollback(Rollback { application }))
-        .unwrap();
+    let outcome = world.apply(&Command::Rollback(Rollback { application })).unwrap();
     assert_eq!(world.finish(job_of(&outcome)).state, JobState::Succeeded);
 
     assert!(world.now.since(before) < Span(1_000));
@@ -84,9 +74,7 @@ fn rollback_waits_for_no_worker_and_starts_the_old_ones_again() {
 
     // Past the window it is a start like the first: they are up before the switch.
     world.run_for(SETTINGS.watch_window.0 + 3_000);
-    let outcome = world
-        .apply(&Command::Rollback(Rollback { application }))
-        .unwrap();
+    let outcome = world.apply(&Command::Rollback(Rollback { application })).unwrap();
     let job = job_of(&outcome);
     while current(&world, application) == Some(first.version) {
         world.step();
@@ -119,18 +107,10 @@ fn manually_started_release_runs_workers_alongside_the_current_one() {
     let first = world.deploy_ok(&with_worker());
     let second = world.deploy_ok(&with_worker());
 
-    let refusal = world
-        .apply(&Command::StartVersion(StartVersion(first)))
-        .unwrap_err();
+    let refusal = world.apply(&Command::StartVersion(StartVersion(first))).unwrap_err();
     assert_eq!(refusal.code, RejectionCode::VersionState);
-    assert!(
-        refusal.message.contains("without its standalone types"),
-        "{refusal}"
-    );
-    for command in [
-        Command::StopVersion(StopVersion(first)),
-        Command::StartVersion(StartVersion(first)),
-    ] {
+    assert!(refusal.message.contains("without its standalone types"), "{refusal}");
+    for command in [Command::StopVersion(StopVersion(first)), Command::StartVersion(StartVersion(first))] {
         let outcome = world.apply(&command).unwrap();
         assert_eq!(world.finish(job_of(&outcome)).state, JobState::Succeeded);
     }
@@ -144,9 +124,7 @@ fn restart_replaces_workers_at_the_switch() {
     let mut world = World::new(84, 1);
     let VersionTarget { application, .. } = world.deploy_ok(&with_worker());
 
-    let outcome = world
-        .apply(&Command::Restart(Restart { application }))
-        .unwrap();
+    let outcome = world.apply(&Command::Restart(Restart { application })).unwrap();
     assert_eq!(world.finish(job_of(&outcome)).state, JobState::Succeeded);
 
     let now = current(&world, application).unwrap();
@@ -164,9 +142,5 @@ fn old_workers_stay_for_the_watch_window_under_protocol_version_1() {
     world.adopt_protocol();
 
     work_only(&mut world, second.version);
-    assert!(
-        world.state.applications()[&first.application]
-            .warm
-            .is_some()
-    );
+    assert!(world.state.applications()[&first.application].warm.is_some());
 }

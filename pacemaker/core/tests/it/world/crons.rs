@@ -55,10 +55,7 @@ impl World {
         let has_running = self.state.cron_runs_of(NodeId(1)).next().is_some();
         if has_running && self.crons.random.one_in(2) {
             self.crons.in_flight.clear();
-            self.apply(&Command::AbandonCronRuns(AbandonCronRuns {
-                runner: NodeId(1),
-            }))
-            .unwrap();
+            self.apply(&Command::AbandonCronRuns(AbandonCronRuns { runner: NodeId(1) })).unwrap();
         }
     }
 
@@ -72,20 +69,13 @@ impl World {
         let is_due = deadline.is_some_and(|deadline| deadline <= at);
         let has_rest = !is_due && self.crons.rested == Some(self.state.crons_generation());
         for _ in 0..100 {
-            let decisions = self
-                .crons
-                .planner
-                .plan(&self.state, at, NodeId(1), &BTreeSet::new());
+            let decisions = self.crons.planner.plan(&self.state, at, NodeId(1), &BTreeSet::new());
             if decisions.is_empty() {
                 self.crons.rested = Some(self.state.crons_generation());
                 return;
             }
             assert!(!has_rest, "nobody would have looked: {decisions:?}");
-            let outcome = self.apply(&Command::DecideCrons(DecideCrons {
-                runner: NodeId(1),
-                at,
-                decisions,
-            }));
+            let outcome = self.apply(&Command::DecideCrons(DecideCrons { runner: NodeId(1), at, decisions }));
             let Ok(Outcome::CronsDecided { grants }) = outcome else {
                 panic!("decisions are never refused as a whole");
             };
@@ -132,18 +122,13 @@ impl World {
                 status: None,
                 ended: self.wall(),
                 duration: Span(1),
-                result: if is_served {
-                    CronResult::Succeeded
-                } else {
-                    CronResult::Failed
-                },
+                result: if is_served { CronResult::Succeeded } else { CronResult::Failed },
                 words: String::new(),
             });
         }
         if !reports.is_empty() {
             let runner = NodeId(1);
-            self.apply(&Command::ReportCronRuns(ReportCronRuns { runner, reports }))
-                .unwrap();
+            self.apply(&Command::ReportCronRuns(ReportCronRuns { runner, reports })).unwrap();
         }
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use common::assignment::{
-    AssignedInstance, Assignment, BuildReport, BuildState, FENCE_GRACE, HeartReport,
-    InstanceReport, Report, Usage,
+    AssignedInstance, Assignment, BuildReport, BuildState, FENCE_GRACE, HeartReport, InstanceReport, Report, Usage,
 };
 use common::id::{Generation, InstanceId, JobId, NodeId};
 use common::instance::{Failure, FailureCode, InstanceGoal, InstanceState};
@@ -117,10 +116,7 @@ impl Heart {
         let Some(process) = self.processes.get_mut(&instance) else {
             return;
         };
-        let runs = matches!(
-            process.state,
-            InstanceState::Running | InstanceState::Starting
-        );
+        let runs = matches!(process.state, InstanceState::Running | InstanceState::Starting);
         if process.is_alive && runs {
             process.is_alive = false;
             process.fail(FailureCode::Exited, now, delay);
@@ -139,10 +135,7 @@ impl Heart {
         HeartReport {
             incarnation: self.incarnation,
             sequence: 0,
-            assignment: self
-                .assignment
-                .as_ref()
-                .map_or(Generation(0), |assignment| assignment.generation),
+            assignment: self.assignment.as_ref().map_or(Generation(0), |assignment| assignment.generation),
             instances: self
                 .processes
                 .iter()
@@ -215,19 +208,13 @@ impl World {
         };
         heart.last_contact = self.now;
         heart.may_run_exclusive = true;
-        let applied = heart
-            .assignment
-            .as_ref()
-            .map_or(Generation(0), |applied| applied.generation);
+        let applied = heart.assignment.as_ref().map_or(Generation(0), |applied| applied.generation);
         if newest <= applied {
             return;
         }
         let assignment = self.state.assignment(heart.node, 1).unwrap();
-        let wanted: BTreeMap<InstanceId, &AssignedInstance> = assignment
-            .instances
-            .iter()
-            .map(|assigned| (assigned.id, assigned))
-            .collect();
+        let wanted: BTreeMap<InstanceId, &AssignedInstance> =
+            assignment.instances.iter().map(|assigned| (assigned.id, assigned)).collect();
         for (id, process) in &mut heart.processes {
             match wanted.get(id) {
                 Some(assigned) => process.assigned = (*assigned).clone(),
@@ -279,10 +266,7 @@ impl World {
         let assigned = heart.assignment.iter().flat_map(|applied| &applied.builds);
         for build in assigned {
             let due = self.now.after(Span(self.random.between(50, 300)));
-            heart
-                .builds
-                .entry((build.job, build.is_release))
-                .or_insert((due, BuildState::Running));
+            heart.builds.entry((build.job, build.is_release)).or_insert((due, BuildState::Running));
         }
         for ((job, is_release), (due, state)) in &mut heart.builds {
             if *due > self.now || *state != BuildState::Running || !heart.is_connected {
@@ -302,11 +286,8 @@ impl World {
                         fields: common::instance::FailureFields::default(),
                     },
                 }
-            } else if *is_release
-                && self.behaviours.get(&key) == Some(&Behaviour::MigratesUnkeptDatabase)
-            {
-                let mut failure =
-                    Failure::new(FailureCode::ReleaseFailed, "the database is not kept");
+            } else if *is_release && self.behaviours.get(&key) == Some(&Behaviour::MigratesUnkeptDatabase) {
+                let mut failure = Failure::new(FailureCode::ReleaseFailed, "the database is not kept");
                 failure.fields.new_databases = vec!["db.sqlite3".to_owned()];
                 BuildState::Failed { failure }
             } else if *is_release {
@@ -410,8 +391,7 @@ impl World {
     }
 
     fn end_start(&mut self, id: InstanceId, process: &mut Process) {
-        let listens_elsewhere =
-            self.behaviour(process) == Behaviour::ListensElsewhere && !process.assigned.standalone;
+        let listens_elsewhere = self.behaviour(process) == Behaviour::ListensElsewhere && !process.assigned.standalone;
         if listens_elsewhere || self.behaviour(process) == Behaviour::FailsToStart {
             process.is_alive = false;
             process.fail(FailureCode::Exited, self.now, 1_000);
@@ -421,10 +401,7 @@ impl World {
             return;
         }
         process.state = InstanceState::Running;
-        if self.behaviour(process) == Behaviour::CrashesOnce
-            && process.restarts == 0
-            && id.0.is_multiple_of(2)
-        {
+        if self.behaviour(process) == Behaviour::CrashesOnce && process.restarts == 0 && id.0.is_multiple_of(2) {
             process.is_alive = false;
             process.fail(FailureCode::Exited, self.now, 2 * STEP);
         }
@@ -432,24 +409,14 @@ impl World {
 
     fn report_heart(&mut self, heart: &mut Heart) {
         let report = heart.report();
-        let is_news = heart
-            .last_report
-            .as_ref()
-            .is_none_or(|(at, last)| *last != report || self.now.since(*at) >= Span(200));
+        let is_news =
+            heart.last_report.as_ref().is_none_or(|(at, last)| *last != report || self.now.since(*at) >= Span(200));
         if !is_news || !heart.is_connected {
             return;
         }
         heart.last_report = Some((self.now, report.clone()));
         heart.sequence += 1;
-        let report = HeartReport {
-            sequence: heart.sequence,
-            ..report
-        };
-        self.send_report(Report {
-            cluster: String::new(),
-            node: heart.node,
-            heart: Some(report),
-            router: None,
-        });
+        let report = HeartReport { sequence: heart.sequence, ..report };
+        self.send_report(Report { cluster: String::new(), node: heart.node, heart: Some(report), router: None });
     }
 }

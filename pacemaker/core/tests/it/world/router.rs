@@ -72,13 +72,8 @@ impl Router {
     }
 
     fn report(&self) -> RouterReport {
-        let routed: BTreeSet<InstanceId> = self
-            .table
-            .routes
-            .values()
-            .flat_map(|route| &route.backends)
-            .map(|backend| backend.instance)
-            .collect();
+        let routed: BTreeSet<InstanceId> =
+            self.table.routes.values().flat_map(|route| &route.backends).map(|backend| backend.instance).collect();
         let mut in_flight: BTreeMap<InstanceId, u64> = BTreeMap::new();
         for request in &self.requests {
             if !routed.contains(&request.backend.instance) {
@@ -103,10 +98,7 @@ impl World {
             let Some(mut router) = self.routers.remove(&node) else {
                 continue;
             };
-            let is_silent = self
-                .state
-                .silent_roles(node)
-                .is_some_and(|silent| silent.contains(&Role::Router));
+            let is_silent = self.state.silent_roles(node).is_some_and(|silent| silent.contains(&Role::Router));
             if is_silent {
                 router.is_excused = true;
                 for request in &mut router.requests {
@@ -178,35 +170,20 @@ impl World {
             };
             let ends = self.now.after(Span(duration));
             let pid = self.pid_of(&backend).unwrap_or_default();
-            router.requests.push(Request {
-                backend,
-                pid,
-                ends,
-                is_endless,
-                is_excused: router.is_excused,
-            });
+            router.requests.push(Request { backend, pid, ends, is_endless, is_excused: router.is_excused });
         }
     }
 
     /// True when the process that a router means is there, and is the same one.
     fn answers(&self, backend: &Backend, pid: Option<u32>) -> bool {
-        let Some(process) = self
-            .hearts
-            .values()
-            .find_map(|heart| heart.processes.get(&backend.instance))
-        else {
+        let Some(process) = self.hearts.values().find_map(|heart| heart.processes.get(&backend.instance)) else {
             return false;
         };
-        process.is_alive
-            && process.port == Some(backend.address.port())
-            && pid.is_none_or(|pid| pid == process.pid)
+        process.is_alive && process.port == Some(backend.address.port()) && pid.is_none_or(|pid| pid == process.pid)
     }
 
     fn pid_of(&self, backend: &Backend) -> Option<u32> {
-        self.hearts
-            .values()
-            .find_map(|heart| heart.processes.get(&backend.instance))
-            .map(|process| process.pid)
+        self.hearts.values().find_map(|heart| heart.processes.get(&backend.instance)).map(|process| process.pid)
     }
 
     fn was_stopped(&self, backend: &Backend) -> bool {
@@ -216,19 +193,13 @@ impl World {
     /// An address that a router holds never belongs to another instance's living process.
     fn check_address(&self, backend: &Backend) {
         let address = backend.address;
-        let node = self
-            .hearts
-            .values()
-            .find(|heart| format!("10.0.0.{}", heart.node.0) == address.ip().to_string());
-        let other_process =
-            node.into_iter()
-                .flat_map(|heart| &heart.processes)
-                .find(|(id, process)| {
-                    **id != backend.instance
-                        && process.port == Some(address.port())
-                        && process.is_alive
-                        && process.state == InstanceState::Running
-                });
+        let node = self.hearts.values().find(|heart| format!("10.0.0.{}", heart.node.0) == address.ip().to_string());
+        let other_process = node.into_iter().flat_map(|heart| &heart.processes).find(|(id, process)| {
+            **id != backend.instance
+                && process.port == Some(address.port())
+                && process.is_alive
+                && process.state == InstanceState::Running
+        });
         let is_excused = self.routers.values().any(|router| router.is_excused);
         assert!(
             other_process.is_none() || is_excused,
@@ -249,11 +220,7 @@ impl World {
         if reaches_all(router) && self.routers.values().all(reaches_all) && !is_moving {
             return BTreeMap::new();
         }
-        let backends = router
-            .table
-            .routes
-            .values()
-            .flat_map(|route| &route.backends);
+        let backends = router.table.routes.values().flat_map(|route| &route.backends);
         backends
             .filter_map(|backend| {
                 let node = self.node_of(backend)?;
@@ -263,28 +230,15 @@ impl World {
     }
 
     fn report_router(&mut self, router: &mut Router) {
-        let report = RouterReport {
-            reached: self.reached(router),
-            ..router.report()
-        };
-        let is_news = router
-            .last_report
-            .as_ref()
-            .is_none_or(|(at, last)| *last != report || self.now.since(*at) >= Span(200));
+        let report = RouterReport { reached: self.reached(router), ..router.report() };
+        let is_news =
+            router.last_report.as_ref().is_none_or(|(at, last)| *last != report || self.now.since(*at) >= Span(200));
         if !is_news || !router.is_connected {
             return;
         }
         router.last_report = Some((self.now, report.clone()));
         router.sequence += 1;
-        let report = RouterReport {
-            sequence: router.sequence,
-            ..report
-        };
-        self.send_report(Report {
-            cluster: String::new(),
-            node: router.node,
-            heart: None,
-            router: Some(report),
-        });
+        let report = RouterReport { sequence: router.sequence, ..report };
+        self.send_report(Report { cluster: String::new(), node: router.node, heart: None, router: Some(report) });
     }
 }

@@ -15,9 +15,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Connection, Event, Lane, Shared, State};
-use crate::peer::connect::{
-    self, ConnectError, Credentials, Hello, MEMBER_REMOVED, RELEASE_TOO_OLD, is_expiry,
-};
+use crate::peer::connect::{self, ConnectError, Credentials, Hello, MEMBER_REMOVED, RELEASE_TOO_OLD, is_expiry};
 use crate::peer::frame;
 use crate::peer::group::PeerAddress;
 use crate::peer::message::Request;
@@ -84,17 +82,11 @@ impl Dialer {
                 Err(error) => {
                     self.record_failure(&error);
                     let reason = error_chain(&error);
-                    tracing::debug!(
-                        peer = self.shared.target,
-                        reason,
-                        "could not connect to a pacemaker"
-                    );
+                    tracing::debug!(peer = self.shared.target, reason, "could not connect to a pacemaker");
                     self.shared.state.send_replace(State::Down(reason.into()));
                 }
             }
-            let is_fast_retry = self
-                .lost_at
-                .is_some_and(|lost_at| lost_at.elapsed() < FAST_RETRY_FOR);
+            let is_fast_retry = self.lost_at.is_some_and(|lost_at| lost_at.elapsed() < FAST_RETRY_FOR);
             let is_backing_off = !backoff.is_fresh();
             let wait = if self.is_rejected {
                 REJECTED_DELAY
@@ -115,10 +107,7 @@ impl Dialer {
         }
     }
 
-    async fn attempt(
-        &self,
-        address: &PeerAddress,
-    ) -> Result<(connect::Stream, Hello), ConnectError> {
+    async fn attempt(&self, address: &PeerAddress) -> Result<(connect::Stream, Hello), ConnectError> {
         let connecting = connect::connect(&self.credentials, self.shared.target, &address.address);
         let (stream, hello) = tokio::time::timeout(CONNECT_TIMEOUT, connecting)
             .await
@@ -154,11 +143,7 @@ impl Dialer {
         match error {
             ConnectError::NobodyListens => {
                 // The peer's process has ended, not just a connection.
-                if self
-                    .lost_at
-                    .take()
-                    .is_some_and(|lost_at| lost_at.elapsed() < FAST_RETRY_FOR)
-                {
+                if self.lost_at.take().is_some_and(|lost_at| lost_at.elapsed() < FAST_RETRY_FOR) {
                     self.emit(Event::Gone(self.shared.target));
                 }
             }
@@ -193,14 +178,8 @@ impl Dialer {
     async fn drive(&self, stream: connect::Stream, hello: Hello) -> Arc<str> {
         let (queue, queued) = mpsc::unbounded_channel();
         let protocol = hello.protocol;
-        let connection = Arc::new(Connection {
-            hello,
-            queue,
-            pending: Mutex::default(),
-        });
-        self.shared
-            .state
-            .send_replace(State::Up(Arc::clone(&connection)));
+        let connection = Arc::new(Connection { hello, queue, pending: Mutex::default() });
+        self.shared.state.send_replace(State::Up(Arc::clone(&connection)));
         // This also runs if the peer moves or the link ends, which drops this future halfway.
         let _closing = CloseGuard(&connection);
         let received = AtomicU64::new(0);
@@ -261,11 +240,7 @@ impl Drop for CloseGuard<'_> {
     }
 }
 
-async fn read(
-    mut reader: impl AsyncRead + Unpin,
-    connection: &Connection,
-    received: &AtomicU64,
-) -> io::Result<()> {
+async fn read(mut reader: impl AsyncRead + Unpin, connection: &Connection, received: &AtomicU64) -> io::Result<()> {
     let mut buffer = BytesMut::new();
     while let Some((number, bytes)) = frame::next(&mut reader, &mut buffer).await? {
         received.fetch_add(1, Ordering::Relaxed);

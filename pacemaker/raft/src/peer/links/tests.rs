@@ -37,10 +37,7 @@ async fn active_link_follows_a_moved_peer_that_was_briefly_missing_from_the_grou
     };
     let following = async {
         let mut interval = tokio::time::interval(POLL_INTERVAL);
-        while link
-            .hello()
-            .is_none_or(|hello| hello.incarnation != "present")
-        {
+        while link.hello().is_none_or(|hello| hello.incarnation != "present") {
             interval.tick().await;
         }
     };
@@ -90,9 +87,7 @@ async fn outdated_peer_is_disconnected_when_a_newer_protocol_version_is_adopted(
     assert_eq!(link.hello().unwrap().protocol, ProtocolVersion::FIRST);
 
     let replica = &peers.credentials().replica;
-    let adoption = Command::AdoptProtocol(AdoptProtocol {
-        protocol: ProtocolVersion::CURRENT,
-    });
+    let adoption = Command::AdoptProtocol(AdoptProtocol { protocol: ProtocolVersion::CURRENT });
     for (index, command) in (1..).zip([initialize(), adoption]) {
         let applied = replica.apply(&command, Timestamp(index), Generation(index));
         applied.unwrap().unwrap();
@@ -104,10 +99,7 @@ async fn outdated_peer_is_disconnected_when_a_newer_protocol_version_is_adopted(
     let _again = accept(&listener, "old").await;
     let refused = link.wait_connected(Instant::now() + TIMEOUT).await;
     let refused = refused.unwrap_err().to_string();
-    assert!(
-        refused.contains("its pm has protocol version 1"),
-        "{refused}"
-    );
+    assert!(refused.contains("its pm has protocol version 1"), "{refused}");
     assert_eq!(link.protocol(), Some(ProtocolVersion::FIRST));
 }
 

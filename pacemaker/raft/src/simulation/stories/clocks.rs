@@ -23,21 +23,17 @@ pub(super) async fn set_clocks(world: &World) {
             for _ in 0..2 {
                 let earlier = world.log_time();
                 world.advance(100..600).await;
-                world
-                    .majority_writes(&world.ids(), SKEWED_WRITE_TIMEOUT)
-                    .await;
+                world.majority_writes(&world.ids(), SKEWED_WRITE_TIMEOUT).await;
                 if world.log_time() <= earlier {
-                    world
-                        .checker
-                        .violation(format_args!("the time in the log has stopped at {earlier}"));
+                    world.checker.violation(format_args!("the time in the log has stopped at {earlier}"));
                 }
             }
         }
         let changes = world.checker.leaders() - before;
         if changes > 0 {
-            world.checker.violation(format_args!(
-                "the leader changed {changes} times because clocks were moved by {offset} ms"
-            ));
+            world
+                .checker
+                .violation(format_args!("the leader changed {changes} times because clocks were moved by {offset} ms"));
         }
         // The time in the log must continue under another leader, whose clock may be a day behind.
         world.restart(leader, Stop::Process, 50..800).await;

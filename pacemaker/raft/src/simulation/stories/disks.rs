@@ -25,9 +25,7 @@ pub(super) async fn flush_fails(world: &World) {
             }
         }
         if is_running {
-            world
-                .checker
-                .violation(format_args!("{id} continues after a failed flush"));
+            world.checker.violation(format_args!("{id} continues after a failed flush"));
         }
         world.advance(100..1_500).await;
         machine.stop(Stop::Process);
@@ -63,19 +61,13 @@ pub(super) async fn bit_flip(world: &World) {
         world.others(&[victim])
     };
     world.advance(500..2_000).await;
-    world
-        .majority_writes(&writers, Duration::from_secs(5))
-        .await;
+    world.majority_writes(&writers, Duration::from_secs(5)).await;
 }
 
 pub(super) async fn slow_disk(world: &World) {
     for is_leader in [false, true] {
         let leader = world.some_leader().await;
-        let id = if is_leader {
-            leader
-        } else {
-            world.random.pick(&world.others(&[leader]))
-        };
+        let id = if is_leader { leader } else { world.random.pick(&world.others(&[leader])) };
         let before = world.checker.leaders();
         let flush = world.random.milliseconds(100..2_000);
         world.machine(id).slow_down(flush);
@@ -91,9 +83,9 @@ pub(super) async fn slow_disk(world: &World) {
         }
         let changes = world.checker.leaders() - before;
         if changes > 1 {
-            world.checker.violation(format_args!(
-                "the leader changed {changes} times because {id} flushes in {flush:?}"
-            ));
+            world
+                .checker
+                .violation(format_args!("the leader changed {changes} times because {id} flushes in {flush:?}"));
         }
         world.machine(id).slow_down(Duration::from_millis(1));
         world.advance(2_000..4_000).await;
@@ -108,9 +100,7 @@ pub(super) async fn full_disk(world: &World) {
         machine.disk.fill();
         machine.snapshots.set_full(true);
         world.advance(600..4_000).await;
-        world
-            .majority_writes(&world.ids(), Duration::from_secs(5))
-            .await;
+        world.majority_writes(&world.ids(), Duration::from_secs(5)).await;
         machine.disk.repair();
         machine.snapshots.set_full(false);
         world.advance(300..1_000).await;

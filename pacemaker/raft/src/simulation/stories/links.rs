@@ -49,18 +49,12 @@ pub(super) async fn bridge(world: &World) {
         let leader = world.some_leader().await;
         let others = world.others(&[leader]);
         let is_leader_bridge = world.random.chance(34);
-        let (one, other) = if is_leader_bridge {
-            (others[0], others[1])
-        } else {
-            (leader, world.random.pick(&others))
-        };
+        let (one, other) = if is_leader_bridge { (others[0], others[1]) } else { (leader, world.random.pick(&others)) };
         let before = world.checker.leaders();
         world.network.partition(&[one], &[other]);
         for _ in 0..4 {
             world.advance(800..1_600).await;
-            world
-                .majority_writes(&world.ids(), MAJORITY_WRITE_TIMEOUT)
-                .await;
+            world.majority_writes(&world.ids(), MAJORITY_WRITE_TIMEOUT).await;
         }
         let changes = world.checker.leaders() - before;
         if changes > 1 {
@@ -108,11 +102,7 @@ pub(super) async fn hung_peer(world: &World) {
         }
         let others = world.others(&[hung]);
         for _ in 0..4 {
-            let limit = if is_handed_over {
-                LOST_HANDOVER_WRITE_TIMEOUT
-            } else {
-                HUNG_PEER_WRITE_TIMEOUT
-            };
+            let limit = if is_handed_over { LOST_HANDOVER_WRITE_TIMEOUT } else { HUNG_PEER_WRITE_TIMEOUT };
             world.majority_writes(&others, limit).await;
             world.advance(100..500).await;
         }

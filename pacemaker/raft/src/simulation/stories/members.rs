@@ -38,8 +38,6 @@ pub(super) async fn grow_and_shrink(world: &World) {
     world.advance(4_000..6_000).await;
     let changes = world.checker.leaders() - before;
     if changes > 0 {
-        world.checker.violation(format_args!(
-            "the leader changed {changes} times after two members were removed"
-        ));
+        world.checker.violation(format_args!("the leader changed {changes} times after two members were removed"));
     }
 }

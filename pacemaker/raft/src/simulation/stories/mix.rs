@@ -23,17 +23,10 @@ async fn inject_fault(world: &World) {
         0 => machine.stop(Stop::Process),
         1 => machine.stop(Stop::Power),
         2 => machine.stop(Stop::PowerTorn),
-        3 => machine
+        3 => machine.disk.fail(world.random.within(1..30), Failure::Power),
+        4 => machine
             .disk
-            .fail(world.random.within(1..30), Failure::Power),
-        4 => machine.disk.fail(
-            world.random.within(1..30),
-            if world.random.chance(50) {
-                Failure::Error
-            } else {
-                Failure::Kept
-            },
-        ),
+            .fail(world.random.within(1..30), if world.random.chance(50) { Failure::Error } else { Failure::Kept }),
         5 => machine.pause(),
         6 => machine.resume(),
         7 => {

@@ -39,10 +39,7 @@ impl ClusterFolder {
     /// If the bucket's address or key is malformed.
     pub fn open(bucket: &Bucket, cluster: &str) -> io::Result<Self> {
         bucket.check().map_err(io::Error::other)?;
-        Ok(Self {
-            store: Store::connect(bucket, TIMEOUT)?,
-            cluster: cluster.to_owned(),
-        })
+        Ok(Self { store: Store::connect(bucket, TIMEOUT)?, cluster: cluster.to_owned() })
     }
 
     /// The names of the archives, newest first.
@@ -51,10 +48,7 @@ impl ClusterFolder {
     /// If the bucket cannot be listed.
     pub async fn archives(&self) -> io::Result<Vec<String>> {
         let objects = self.store.list(&folder(&self.cluster)).await?.into_iter();
-        let names: BTreeSet<String> = objects
-            .map(|object| object.object)
-            .filter(|name| is_archive(name))
-            .collect();
+        let names: BTreeSet<String> = objects.map(|object| object.object).filter(|name| is_archive(name)).collect();
         Ok(names.into_iter().rev().collect())
     }
 
@@ -89,31 +83,17 @@ impl OpenedBackup<'_> {
     ///
     /// # Errors
     /// If the bucket or the disk fails.
-    pub async fn complete(
-        &mut self,
-        archive: File,
-        create: fn() -> io::Result<File>,
-    ) -> io::Result<File> {
+    pub async fn complete(&mut self, archive: File, create: fn() -> io::Result<File>) -> io::Result<File> {
         if self.backup.index.format == WHOLE_FORMAT {
             return Ok(archive);
         }
         let mut file = create()?;
         let store = self.current_store()?;
-        let index = BackupIndex {
-            format: WHOLE_FORMAT,
-            packages: BTreeSet::new(),
-            ..self.backup.index.clone()
-        };
+        let index = BackupIndex { format: WHOLE_FORMAT, packages: BTreeSet::new(), ..self.backup.index.clone() };
         append(head(&index, self.backup.encoded.clone())?, &mut file).await?;
         for (object, package) in self.package_objects() {
             let start = file.stream_position()?;
-            let copy = async {
-                append(
-                    package_file(&package, store.read(&object, &package).await?)?,
-                    &mut file,
-                )
-                .await
-            };
+            let copy = async { append(package_file(&package, store.read(&object, &package).await?)?, &mut file).await };
             match copy.await {
                 Err(error) if is_lost(&error) => {
                     file.set_len(start)?;
@@ -146,10 +126,7 @@ impl OpenedBackup<'_> {
     fn package_objects(&self) -> Vec<(String, PackageReference)> {
         let (cluster, records) = (self.backup.cluster(), self.backup.state.state().packages());
         let packages = self.backup.index.packages.iter().filter_map(|digest| {
-            let package = PackageReference {
-                digest: digest.clone(),
-                size: records.get(digest)?.size,
-            };
+            let package = PackageReference { digest: digest.clone(), size: records.get(digest)?.size };
             Some((package_object(&cluster, digest), package))
         });
         packages.collect()
@@ -163,26 +140,17 @@ impl OpenedBackup<'_> {
     fn current_store(&self) -> io::Result<Store> {
         match self.bucket {
             Some(bucket) => Store::connect(bucket, TIMEOUT),
-            None => self.store(
-                self.backup
-                    .state
-                    .state()
-                    .buckets()
-                    .current
-                    .unwrap_or_default(),
-            ),
+            None => self.store(self.backup.state.state().buckets().current.unwrap_or_default()),
         }
     }
 
     /// A bucket of the backup's state.
     pub(super) fn store(&self, number: u32) -> io::Result<Store> {
         let known = self.backup.state.state().buckets().known.get(&number);
-        let known =
-            known.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
+        let known = known.ok_or_else(|| io::Error::other("its bucket was removed from the cluster"))?;
         match self.bucket.filter(|given| {
             given.url == known.url
-                && given.endpoint.as_deref().map(parse_endpoint)
-                    == known.endpoint.as_deref().map(parse_endpoint)
+                && given.endpoint.as_deref().map(parse_endpoint) == known.endpoint.as_deref().map(parse_endpoint)
         }) {
             Some(given) => Store::connect(given, TIMEOUT),
             None => Store::open(known, &self.sealer(), TIMEOUT),
@@ -198,21 +166,13 @@ async fn append(mut bytes: Content, file: &mut File) -> io::Result<()> {
 }
 
 /// Reads and checks an archive in a bucket.
-pub(super) async fn read_archive(
-    store: &Store,
-    object: &str,
-) -> Result<ClusterBackup, BackupError> {
+pub(super) async fn read_archive(store: &Store, object: &str) -> Result<ClusterBackup, BackupError> {
     let input = SyncIoBridge::new(StreamReader::new(store.bytes(object).await?));
-    spawn_blocking(|| ClusterBackup::read(input, None))
-        .await
-        .map_err(io::Error::other)?
+    spawn_blocking(|| ClusterBackup::read(input, None)).await.map_err(io::Error::other)?
 }
 
 /// The packages that an archive needs next to it. Only its beginning is read.
-pub(super) async fn packages_of(
-    store: &Store,
-    object: &str,
-) -> Result<BTreeSet<Digest>, BackupError> {
+pub(super) async fn packages_of(store: &Store, object: &str) -> Result<BTreeSet<Digest>, BackupError> {
     let input = SyncIoBridge::new(StreamReader::new(store.bytes(object).await?));
     let index = spawn_blocking(|| read_index(tar::Archive::new(input).entries()?.next()));
     Ok(index.await.map_err(io::Error::other)??.packages)

@@ -14,9 +14,7 @@ use common::time::{Span, Timestamp};
 use node::tls::wall_clock;
 use pacemaker_raft::StateCopy;
 
-use super::{
-    AuthorityKey, BackupIndex, FORMAT, INDEX, KEY, MISSING, PACKAGES, STATE, sealer_of, signature,
-};
+use super::{AuthorityKey, BackupIndex, FORMAT, INDEX, KEY, MISSING, PACKAGES, STATE, sealer_of, signature};
 use crate::auth::authority::{Authority, AuthorityError};
 use crate::storage::blobs::package_path;
 
@@ -45,14 +43,10 @@ impl fmt::Debug for ClusterBackup {
 #[non_exhaustive]
 pub enum BackupError {
     /// It is some other file.
-    #[error(
-        "the file is not a backup from `pm cluster backup`; if you have compressed it, unpack it first"
-    )]
+    #[error("the file is not a backup from `pm cluster backup`; if you have compressed it, unpack it first")]
     NotABackup,
     /// A newer `pm` wrote it.
-    #[error(
-        "the backup has format {0}, but this version of pm reads format {FORMAT}: use a newer pm"
-    )]
+    #[error("the backup has format {0}, but this version of pm reads format {FORMAT}: use a newer pm")]
     Format(u64),
     /// It ends too early.
     #[error("the backup is incomplete")]
@@ -93,29 +87,16 @@ impl ClusterBackup {
             let Some(package) = name.strip_prefix(PACKAGES) else {
                 break file;
             };
-            let package = package
-                .parse()
-                .ok()
-                .and_then(|digest: Digest| expected.take(&digest));
+            let package = package.parse().ok().and_then(|digest: Digest| expected.take(&digest));
             let size = file.size();
-            copy_package(
-                &mut file,
-                package.ok_or(BackupError::Changed)?,
-                size,
-                directory,
-            )?;
+            copy_package(&mut file, package.ok_or(BackupError::Changed)?, size, directory)?;
         };
         let missing = serde_json::from_slice(&small_file(Some(Ok(last)), MISSING)?);
         let missing: BTreeSet<Digest> = missing.map_err(|_| BackupError::Incomplete)?;
         if &missing | &index.packages != expected {
             return Err(BackupError::Incomplete);
         }
-        Ok(Self {
-            index,
-            state,
-            encoded,
-            missing,
-        })
+        Ok(Self { index, state, encoded, missing })
     }
 
     /// The ID of the cluster.
@@ -156,9 +137,7 @@ impl ClusterBackup {
         let key = match (&self.index.key, passphrase) {
             (AuthorityKey::Plain(key), _) => key.reveal().to_owned(),
             (AuthorityKey::Locked(locked), Some(passphrase)) => {
-                sealer_of(passphrase, &locked.salt)?
-                    .open(KEY, &locked.key.0)
-                    .map_err(|_| BackupError::Passphrase)?
+                sealer_of(passphrase, &locked.salt)?.open(KEY, &locked.key.0).map_err(|_| BackupError::Passphrase)?
             }
             (AuthorityKey::Locked(_), None) => return Err(BackupError::Passphrase),
         };
@@ -177,15 +156,8 @@ impl ClusterBackup {
     ///
     /// # Errors
     /// If the directory cannot be written.
-    pub async fn restore(
-        self,
-        directory: &Path,
-        machine: &NodeDescription,
-    ) -> Result<NodeId, BackupError> {
-        Ok(self
-            .state
-            .bootstrap(directory, machine, wall_clock())
-            .await?)
+    pub async fn restore(self, directory: &Path, machine: &NodeDescription) -> Result<NodeId, BackupError> {
+        Ok(self.state.bootstrap(directory, machine, wall_clock()).await?)
     }
 }
 
@@ -193,8 +165,7 @@ type NextFile<'a, R> = Option<io::Result<tar::Entry<'a, R>>>;
 
 pub(super) fn read_index<R: Read>(file: NextFile<'_, R>) -> Result<BackupIndex, BackupError> {
     let text = small_file(file, INDEX).map_err(|_| BackupError::NotABackup)?;
-    let index: serde_json::Value =
-        serde_json::from_slice(&text).map_err(|_| BackupError::NotABackup)?;
+    let index: serde_json::Value = serde_json::from_slice(&text).map_err(|_| BackupError::NotABackup)?;
     match index["format"].as_u64() {
         Some(format) if format > u64::from(FORMAT) => Err(BackupError::Format(format)),
         Some(_) | None => serde_json::from_value(index).map_err(|_| BackupError::NotABackup),
@@ -202,9 +173,7 @@ pub(super) fn read_index<R: Read>(file: NextFile<'_, R>) -> Result<BackupIndex, 
 }
 
 fn small_file<R: Read>(file: NextFile<'_, R>, name: &str) -> Result<Vec<u8>, BackupError> {
-    let file = file
-        .and_then(Result::ok)
-        .filter(|file| *file.path_bytes() == *name.as_bytes());
+    let file = file.and_then(Result::ok).filter(|file| *file.path_bytes() == *name.as_bytes());
     let file = file.ok_or(BackupError::Incomplete)?;
     let (size, mut bytes) = (file.size(), Vec::new());
     file.take(SMALL_FILE_MAX_BYTES).read_to_end(&mut bytes)?;
@@ -214,12 +183,7 @@ fn small_file<R: Read>(file: NextFile<'_, R>, name: &str) -> Result<Vec<u8>, Bac
     Ok(bytes)
 }
 
-fn copy_package(
-    input: &mut impl Read,
-    digest: Digest,
-    size: u64,
-    directory: Option<&Path>,
-) -> Result<(), BackupError> {
+fn copy_package(input: &mut impl Read, digest: Digest, size: u64, directory: Option<&Path>) -> Result<(), BackupError> {
     let path = directory.map(|directory| package_path(directory, &digest));
     let folder = path.as_deref().and_then(Path::parent);
     folder.map(host::create_private_directory).transpose()?;

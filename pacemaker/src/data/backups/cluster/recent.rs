@@ -33,18 +33,10 @@ impl Duty for BackupsAfterChanges {
     async fn attempt(&self, failures: &mut u32) -> AttemptOutcome {
         host::delay(DELAY).await;
         let runner = &self.0.runner;
-        let Some(change) = runner
-            .context
-            .read(|state| state.unsaved_change(wall_clock()))
-        else {
+        let Some(change) = runner.context.read(|state| state.unsaved_change(wall_clock())) else {
             return AttemptOutcome::Done;
         };
-        let record = |result| {
-            runner.note(Command::RecordRecentBackup(RecordRecentBackup {
-                change,
-                result,
-            }))
-        };
+        let record = |result| runner.note(Command::RecordRecentBackup(RecordRecentBackup { change, result }));
         match self.0.upload(BackupCheck::State).await {
             Ok(backup) => {
                 let rest = Duration::from_secs(backup.size / BYTES_PER_SECOND);

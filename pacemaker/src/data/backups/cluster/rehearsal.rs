@@ -60,16 +60,10 @@ impl ApplicationOutcome {
     /// One phrase for each part that would not come back as it should.
     pub fn faults(&self) -> Vec<String> {
         let name = &self.name;
-        let mut faults =
-            Vec::from_iter((!self.has_code).then(|| format!("the code of `{name}` is missing")));
+        let mut faults = Vec::from_iter((!self.has_code).then(|| format!("the code of `{name}` is missing")));
         for service in &self.services {
             let subject = format!("`{}` of `{name}`", service.name);
-            faults.extend(
-                service
-                    .lost
-                    .iter()
-                    .map(|copy| format!("{copy} of {subject} is missing or damaged")),
-            );
+            faults.extend(service.lost.iter().map(|copy| format!("{copy} of {subject} is missing or damaged")));
             if service.can_have_backups && service.source.is_none() {
                 faults.push(format!("{subject} has no backup"));
             }
@@ -88,18 +82,11 @@ impl OpenedBackup<'_> {
         let mut later = Vec::new();
         // A restore does without them too if its key may not list the bucket.
         if let Some(bucket) = state.buckets().current {
-            let listed = self
-                .store(bucket)?
-                .unknown(&state.cluster_id(), || state.known_objects())
-                .await;
+            let listed = self.store(bucket)?.unknown(&state.cluster_id(), || state.known_objects()).await;
             later.extend(listed.into_iter().flatten());
         }
         later.retain(|object| object.may_follow(self.backup.created_at()));
-        for application in state
-            .applications()
-            .values()
-            .filter(|application| application.serves.is_none())
-        {
+        for application in state.applications().values().filter(|application| application.serves.is_none()) {
             let mut services = Vec::new();
             for service in &application.services {
                 if ![ATTACHED, PARAMETERS].contains(&service.plugin.as_str()) {
@@ -111,13 +98,10 @@ impl OpenedBackup<'_> {
                     services.push(outcome);
                 }
             }
-            let package = application
-                .current_version()
-                .and_then(|version| version.package.as_ref());
+            let package = application.current_version().and_then(|version| version.package.as_ref());
             outcomes.push(ApplicationOutcome {
                 name: state.typed(application.id),
-                has_code: package
-                    .is_none_or(|package| !self.backup.missing.contains(&package.digest)),
+                has_code: package.is_none_or(|package| !self.backup.missing.contains(&package.digest)),
                 services,
             });
         }
@@ -138,10 +122,7 @@ impl OpenedBackup<'_> {
             .filter(|copy| copy.is_proven != Some(false))
             .filter_map(|copy| copy.backup)
             .collect();
-        let known = backups
-            .iter()
-            .flat_map(|backups| &backups.kept)
-            .filter(|backup| numbers.contains(&backup.number));
+        let known = backups.iter().flat_map(|backups| &backups.kept).filter(|backup| numbers.contains(&backup.number));
         let mut sources = Vec::from_iter(known.map(|backup| Source {
             name: format!("backup {}", backup.number),
             at: backup.data_time(),
@@ -149,10 +130,7 @@ impl OpenedBackup<'_> {
         }));
         let mut chain = backups.and_then(|backups| backups.archive.chains.last().cloned());
         if let Some((bucket, object)) = index_object(state, &(application.id, service.clone())) {
-            chain = read_chains(&self.store(bucket)?, &self.sealer(), &object)
-                .await?
-                .pop()
-                .or(chain);
+            chain = read_chains(&self.store(bucket)?, &self.sealer(), &object).await?.pop().or(chain);
         }
         sources.extend(chain.and_then(|chain| {
             Some(Source {
@@ -161,13 +139,10 @@ impl OpenedBackup<'_> {
                 data: SourceData::Files(chain.files),
             })
         }));
-        if let ((Some(workspace), Some(name)), Some(bucket)) = (
-            state.scope_names(Scope::Application(application.id)),
-            state.buckets().current,
-        ) {
-            let own = later
-                .iter()
-                .filter(|object| object.is_backup_of(workspace.as_str(), name.as_str(), service));
+        if let ((Some(workspace), Some(name)), Some(bucket)) =
+            (state.scope_names(Scope::Application(application.id)), state.buckets().current)
+        {
+            let own = later.iter().filter(|object| object.is_backup_of(workspace.as_str(), name.as_str(), service));
             sources.extend(own.map(|object| Source {
                 name: "a later backup".to_owned(),
                 at: object.at,
@@ -188,11 +163,7 @@ impl OpenedBackup<'_> {
             name: service.clone(),
             source: None,
             at: None,
-            can_have_backups: self
-                .backup
-                .state
-                .state()
-                .can_back_up(application.id, service),
+            can_have_backups: self.backup.state.state().can_back_up(application.id, service),
             lost: Vec::new(),
         };
         for source in self.sources(application, service, later).await? {
@@ -212,21 +183,14 @@ impl OpenedBackup<'_> {
         let files = match data {
             SourceData::Files(files) => files,
             SourceData::Later(bucket, object) => {
-                return self
-                    .store(*bucket)?
-                    .bytes(object)
-                    .await?
-                    .try_for_each(async |_| Ok(()))
-                    .await;
+                return self.store(*bucket)?.bytes(object).await?.try_for_each(async |_| Ok(())).await;
             }
         };
         let packages = self.backup.state.state().packages();
         for Backup { place, content, .. } in files {
             if let BackupLocation::Bucket { number, key } = place {
                 self.store(*number)?.verify(key, content).await?;
-            } else if !packages.contains_key(&content.digest)
-                || self.backup.missing.contains(&content.digest)
-            {
+            } else if !packages.contains_key(&content.digest) || self.backup.missing.contains(&content.digest) {
                 return Err(io::ErrorKind::NotFound.into());
             }
         }

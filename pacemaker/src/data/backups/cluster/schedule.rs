@@ -20,10 +20,7 @@ use pacemaker_core::records::cluster::ClusterBackup;
 use super::fetch::{OpenedBackup, packages_of, read_archive};
 use super::read::BackupError;
 use super::write::{BackupWriter, Snapshot, head, tail};
-use super::{
-    ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES, archive_object, folder, is_archive,
-    package_object,
-};
+use super::{ApplicationOutcome, AuthorityKey, FORMAT, PACKAGES, archive_object, folder, is_archive, package_object};
 use crate::data::BackupRunner;
 use crate::data::bucket::Store;
 use crate::duties::runner::{AttemptOutcome, Duty};
@@ -63,27 +60,14 @@ impl Duty for ScheduledBackups {
     async fn attempt(&self, (): &mut ()) -> AttemptOutcome {
         let (order, buckets) = self.writer.replica.read(|state| {
             let backups = state.cluster_backups();
-            (
-                backups.order,
-                BTreeSet::from_iter(backups.kept.iter().map(|backup| backup.bucket)),
-            )
+            (backups.order, BTreeSet::from_iter(backups.kept.iter().map(|backup| backup.bucket)))
         });
         // The cluster forgets an old bucket with its last archive.
-        let stores: Vec<_> = buckets
-            .into_iter()
-            .map(|bucket| self.runner.open(bucket))
-            .collect();
+        let stores: Vec<_> = buckets.into_iter().map(|bucket| self.runner.open(bucket)).collect();
         self.back_up_services().await;
-        let result = self
-            .upload(BackupCheck::Everything)
-            .await
-            .map_err(|error| error.to_string());
+        let result = self.upload(BackupCheck::Everything).await.map_err(|error| error.to_string());
         match &result {
-            Ok(backup) => tracing::info!(
-                object = backup.object,
-                fault = backup.fault,
-                "made a backup of the cluster"
-            ),
+            Ok(backup) => tracing::info!(object = backup.object, fault = backup.fault, "made a backup of the cluster"),
             Err(error) => tracing::warn!(error, "could not make a backup of the cluster"),
         }
         let command = Command::RecordClusterBackup(RecordClusterBackup { order, result });
@@ -107,28 +91,17 @@ impl ScheduledBackups {
         let replica = &self.writer.replica;
         let due = replica.read(|state| state.due_before_cluster_backup(replica.now()));
         for application in &due {
-            let set = BackUpSet {
-                application: *application,
-                is_for_cluster: true,
-            };
+            let set = BackUpSet { application: *application, is_for_cluster: true };
             self.runner.note(Command::BackUpSet(set)).await;
         }
         let have_ended = |state: &State| {
             let mut orders = state.wanted_backups().into_iter();
             orders
-                .all(|order| {
-                    order.order.set.is_none_or(|set| !set.is_for_cluster)
-                        || !due.contains(&order.application)
-                })
+                .all(|order| order.order.set.is_none_or(|set| !set.is_for_cluster) || !due.contains(&order.application))
                 .then_some(())
         };
-        if tokio::time::timeout(SERVICES_TIMEOUT, replica.wait_for(have_ended))
-            .await
-            .is_err()
-        {
-            tracing::warn!(
-                "the backups of some services take more than an hour: backing up the cluster without them"
-            );
+        if tokio::time::timeout(SERVICES_TIMEOUT, replica.wait_for(have_ended)).await.is_err() {
+            tracing::warn!("the backups of some services take more than an hour: backing up the cluster without them");
         }
     }
 
@@ -137,31 +110,16 @@ impl ScheduledBackups {
         let target = self.writer.replica.read(|state| {
             let key = state.cluster_backups().key.clone()?;
             let shares_packages = state.supports(Feature::CompleteClusterBackups);
-            Some((
-                state.buckets().current?,
-                state.cluster_id(),
-                key,
-                shares_packages,
-            ))
+            Some((state.buckets().current?, state.cluster_id(), key, shares_packages))
         });
-        let (bucket, cluster, key, shares_packages) = target
-            .ok_or_else(|| io::Error::other("the cluster no longer has a bucket for backups"))?;
-        let (store, snapshot) = (
-            self.runner.open(bucket)?,
-            self.writer.snapshot(AuthorityKey::Locked(key)).await?,
-        );
-        let (at, object) = (
-            snapshot.index.at,
-            archive_object(&cluster, snapshot.index.at),
-        );
+        let (bucket, cluster, key, shares_packages) =
+            target.ok_or_else(|| io::Error::other("the cluster no longer has a bucket for backups"))?;
+        let (store, snapshot) = (self.runner.open(bucket)?, self.writer.snapshot(AuthorityKey::Locked(key)).await?);
+        let (at, object) = (snapshot.index.at, archive_object(&cluster, snapshot.index.at));
         let bytes = match store.list(&folder(&cluster)).await {
             Ok(objects) if shares_packages => {
-                let sizes = objects
-                    .into_iter()
-                    .map(|object| (object.object, object.size))
-                    .collect();
-                self.upload_packages(&store, &cluster, snapshot, &sizes)
-                    .await?
+                let sizes = objects.into_iter().map(|object| (object.object, object.size)).collect();
+                self.upload_packages(&store, &cluster, snapshot, &sizes).await?
             }
             // A key that may not list the bucket can still write whole archives.
             Ok(_) | Err(_) => self.writer.archive_of(snapshot)?,
@@ -171,10 +129,7 @@ impl ScheduledBackups {
             Ok(backup) => backup,
             Err(error) => {
                 store.delete(&[object].into()).await?;
-                return Err(io::Error::other(format!(
-                    "it could not be read again: {}",
-                    host::error_chain(&error)
-                )));
+                return Err(io::Error::other(format!("it could not be read again: {}", host::error_chain(&error))));
             }
         };
         let missing = backup.missing_packages();
@@ -183,17 +138,8 @@ impl ScheduledBackups {
         } else {
             Ok(())
         };
-        let fault = checked
-            .err()
-            .map(|error| format!("its check found that {}", host::error_chain(&error)));
-        Ok(ClusterBackup {
-            bucket,
-            object,
-            at,
-            size,
-            missing,
-            fault,
-        })
+        let fault = checked.err().map(|error| format!("its check found that {}", host::error_chain(&error)));
+        Ok(ClusterBackup { bucket, object, at, size, missing, fault })
     }
 
     /// Uploads the packages that are not among the `stored` objects, and returns the archive without them.
@@ -204,11 +150,7 @@ impl ScheduledBackups {
         snapshot: Snapshot,
         stored: &BTreeMap<String, u64>,
     ) -> io::Result<Content> {
-        let Snapshot {
-            mut index,
-            state,
-            packages,
-        } = snapshot;
+        let Snapshot { mut index, state, packages } = snapshot;
         let mut missing = BTreeSet::new();
         for (_pin, package) in packages {
             let object = package_object(cluster, &package.digest);
@@ -226,45 +168,19 @@ impl ScheduledBackups {
     }
 
     /// Reads a backup as a restore would, except that it needs no passphrase.
-    async fn check(
-        &self,
-        store: &Store,
-        backup: &mut super::ClusterBackup,
-    ) -> Result<(), BackupError> {
+    async fn check(&self, store: &Store, backup: &mut super::ClusterBackup) -> Result<(), BackupError> {
         backup.check_signature(&self.writer.authority)?;
-        let mut opened = OpenedBackup {
-            backup,
-            authority: &self.writer.authority,
-            bucket: None,
-        };
+        let mut opened = OpenedBackup { backup, authority: &self.writer.authority, bucket: None };
         let lost = opened.verify_packages().await?;
         if !lost.is_empty() {
             // The next attempt uploads them again.
             store.delete(&lost).await?;
-            return Err(io::Error::other(format!(
-                "{} of its packages were damaged in the bucket",
-                lost.len()
-            ))
-            .into());
+            return Err(io::Error::other(format!("{} of its packages were damaged in the bucket", lost.len())).into());
         }
-        let has_services = self
-            .writer
-            .replica
-            .read(|state| state.cluster_backups().includes_services());
-        let outcomes = if has_services {
-            opened.rehearse().await?
-        } else {
-            Vec::new()
-        };
-        let faults: Vec<String> = outcomes
-            .iter()
-            .flat_map(ApplicationOutcome::faults)
-            .collect();
-        if faults.is_empty() {
-            Ok(())
-        } else {
-            Err(io::Error::other(faults.join(", and ")).into())
-        }
+        let has_services = self.writer.replica.read(|state| state.cluster_backups().includes_services());
+        let outcomes = if has_services { opened.rehearse().await? } else { Vec::new() };
+        let faults: Vec<String> = outcomes.iter().flat_map(ApplicationOutcome::faults).collect();
+        if faults.is_empty() { Ok(()) } else { Err(io::Error::other(faults.join(", and ")).into()) }
     }
 
     /// Deletes the packages that no archive in the bucket needs, including archives that this cluster does not know.
@@ -272,10 +188,7 @@ impl ScheduledBackups {
         let cluster = self.writer.replica.read(State::cluster_id);
         let objects = store.list(&folder(&cluster)).await?;
         let is_old = |object: &&UnknownBackup| wall_clock().since(object.at) > UNUSED_AGE_MIN;
-        let old = objects
-            .iter()
-            .filter(is_old)
-            .map(|object| object.object.clone());
+        let old = objects.iter().filter(is_old).map(|object| object.object.clone());
         let packages = format!("{}/{PACKAGES}", folder(&cluster));
         let mut unused: BTreeSet<String> = old.filter(|name| name.starts_with(&packages)).collect();
         for archive in objects.iter().filter(|object| is_archive(&object.object)) {

@@ -39,11 +39,7 @@ pub(super) struct Snapshot {
 impl BackupWriter {
     /// Copies the state as it is now.
     pub(super) async fn snapshot(&self, key: AuthorityKey) -> io::Result<Snapshot> {
-        let (proposer, store, at) = (
-            self.proposer.clone(),
-            self.packages.store.clone(),
-            wall_clock(),
-        );
+        let (proposer, store, at) = (self.proposer.clone(), self.packages.store.clone(), wall_clock());
         let copying = pacemaker_raft::thread::spawn_blocking(move || {
             let copy = proposer.copy_state();
             // The cluster may forget a package before its turn comes.
@@ -63,11 +59,7 @@ impl BackupWriter {
             signature: signature(&self.authority, &Digest::of(&state)),
             packages: BTreeSet::new(),
         };
-        Ok(Snapshot {
-            index,
-            state,
-            packages,
-        })
+        Ok(Snapshot { index, state, packages })
     }
 
     /// The bytes of a backup with all packages.
@@ -92,17 +84,12 @@ impl BackupWriter {
             }
         });
         let end = stream::once(async move { tail(&missing.lock()) });
-        let parts = stream::iter([Ok(head(&snapshot.index, snapshot.state)?)])
-            .chain(packages)
-            .chain(end);
+        let parts = stream::iter([Ok(head(&snapshot.index, snapshot.state)?)]).chain(packages).chain(end);
         Ok(parts.try_flatten().boxed())
     }
 
     /// The bytes of a package; none if no pacemaker has it. One lost package must not prevent all backups.
-    pub(super) async fn package_bytes(
-        &self,
-        package: &PackageReference,
-    ) -> io::Result<Option<Content>> {
+    pub(super) async fn package_bytes(&self, package: &PackageReference) -> io::Result<Option<Content>> {
         let mut bytes = self.packages.bytes(package).await?;
         match bytes.next().await {
             Some(Err(error)) => {
@@ -128,11 +115,7 @@ pub(super) fn tail(missing: &BTreeSet<Digest>) -> io::Result<Content> {
 
 /// A package in an archive.
 pub(super) fn package_file(package: &PackageReference, bytes: Content) -> io::Result<Content> {
-    file(
-        &format!("{PACKAGES}{}", package.digest),
-        package.size,
-        bytes,
-    )
+    file(&format!("{PACKAGES}{}", package.digest), package.size, bytes)
 }
 
 fn small_file(name: &str, bytes: Bytes) -> io::Result<Content> {

@@ -10,16 +10,10 @@ use super::{Change, Record, TTL, Zone, refusal};
 const API: &str = "https://api.cloudflare.com/client/v4";
 
 pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::Result<()> {
-    let zones = call_api(
-        zone,
-        Method::GET,
-        &format!("/zones?name={}", zone.name),
-        None,
-    )
-    .await?;
-    let id = zones[0]["id"].as_str().ok_or_else(|| {
-        io::Error::other(format!("the token has no access to a zone `{}`", zone.name))
-    })?;
+    let zones = call_api(zone, Method::GET, &format!("/zones?name={}", zone.name), None).await?;
+    let id = zones[0]["id"]
+        .as_str()
+        .ok_or_else(|| io::Error::other(format!("the token has no access to a zone `{}`", zone.name)))?;
     let records = format!("/zones/{id}/dns_records");
     let query = format!("{records}?type={}&name={}", record.kind(), record.name);
     let found = call_api(zone, Method::GET, &query, None).await?;
@@ -44,12 +38,7 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
 }
 
 /// Sends a request, and returns the `result` of its response.
-async fn call_api(
-    zone: &Zone,
-    method: Method,
-    path: &str,
-    body: Option<Value>,
-) -> io::Result<Value> {
+async fn call_api(zone: &Zone, method: Method, path: &str, body: Option<Value>) -> io::Result<Value> {
     let (status, response) = zone.request(method, zone.url(API, path), body).await?;
     if !status.is_success() || response["success"] == false {
         return Err(refusal(status, &response["errors"][0]["message"]));

@@ -48,24 +48,13 @@ pub(super) async fn change(zone: &Zone, change: Change, record: &Record) -> io::
                 return Err(io::Error::other(reason.unwrap_or("the change failed")));
             }
         };
-        action = call_api(
-            zone,
-            Method::GET,
-            &format!("/actions/{}", action["id"]),
-            None,
-        )
-        .await?;
+        action = call_api(zone, Method::GET, &format!("/actions/{}", action["id"]), None).await?;
     }
     Err(io::Error::other("the change did not finish in time"))
 }
 
 /// Sends a request, and returns the `action` of its response.
-async fn call_api(
-    zone: &Zone,
-    method: Method,
-    path: &str,
-    body: Option<Value>,
-) -> io::Result<Value> {
+async fn call_api(zone: &Zone, method: Method, path: &str, body: Option<Value>) -> io::Result<Value> {
     let (status, response) = zone.request(method, zone.url(API, path), body).await?;
     if !status.is_success() {
         return Err(refusal(status, &response["error"]["message"]));

@@ -83,9 +83,7 @@ async fn resolver() -> io::Result<SocketAddr> {
         let address = line.strip_prefix("nameserver")?.split_whitespace().next()?;
         Some(SocketAddr::new(address.parse().ok()?, PORT))
     });
-    addresses
-        .next()
-        .ok_or_else(|| io::Error::other("this machine has no resolver"))
+    addresses.next().ok_or_else(|| io::Error::other("this machine has no resolver"))
 }
 
 async fn has(server: SocketAddr, record: &Record) -> io::Result<bool> {
@@ -106,11 +104,7 @@ async fn look_up(server: SocketAddr, of: &str, kind: RecordType) -> io::Result<V
     if ![ResponseCode::NoError, ResponseCode::NXDomain].contains(&code) {
         return Err(io::Error::other(format!("{server} responded with: {code}")));
     }
-    Ok(response
-        .answers
-        .into_iter()
-        .map(|record| record.data)
-        .collect())
+    Ok(response.answers.into_iter().map(|record| record.data).collect())
 }
 
 /// Sends a message over TCP, which needs neither repetitions nor a limit on the size, and returns the response.
@@ -119,16 +113,12 @@ pub(super) async fn exchange(server: SocketAddr, message: &Message) -> io::Resul
     let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
     let exchanging = async {
         let mut stream = TcpStream::connect(server).await?;
-        stream
-            .write_all(&[&length.to_be_bytes()[..], &bytes].concat())
-            .await?;
+        stream.write_all(&[&length.to_be_bytes()[..], &bytes].concat()).await?;
         let mut response = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut response).await?;
         Ok(response)
     };
-    let response: io::Result<_> = timeout(TIMEOUT, exchanging)
-        .await
-        .unwrap_or_else(|late| Err(late.into()));
+    let response: io::Result<_> = timeout(TIMEOUT, exchanging).await.unwrap_or_else(|late| Err(late.into()));
     response.map_err(|error| io::Error::other(format!("could not reach {server}: {error}")))
 }
 

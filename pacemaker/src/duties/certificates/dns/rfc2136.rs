@@ -27,19 +27,13 @@ pub(super) struct NameServer<'a> {
 
 pub(super) async fn change(
     zone: &Zone,
-    NameServer {
-        server,
-        key_id,
-        algorithm,
-    }: NameServer<'_>,
+    NameServer { server, key_id, algorithm }: NameServer<'_>,
     change: Change,
     record: &Record,
 ) -> io::Result<()> {
     let data = match record.value.parse::<std::net::IpAddr>() {
         Ok(address) => address.into(),
-        Err(_) => RData::TXT(
-            TXT::try_new(std::iter::once(record.value.as_bytes())).map_err(io::Error::other)?,
-        ),
+        Err(_) => RData::TXT(TXT::try_new(std::iter::once(record.value.as_bytes())).map_err(io::Error::other)?),
     };
     let set = RecordSet::from(rr::Record::from_rdata(name(&record.name)?, TTL, data));
     let mut update = match change {
@@ -62,9 +56,7 @@ pub(super) async fn change(
         ),
         code => code.to_string(),
     };
-    Err(io::Error::other(format!(
-        "{server} refused the update: {reason}"
-    )))
+    Err(io::Error::other(format!("{server} refused the update: {reason}")))
 }
 
 fn signer(zone: &Zone, key_id: &str, algorithm: &str) -> io::Result<TSigner> {
@@ -73,8 +65,7 @@ fn signer(zone: &Zone, key_id: &str, algorithm: &str) -> io::Result<TSigner> {
         "hmac-sha384" => TsigAlgorithm::HmacSha384,
         "hmac-sha512" => TsigAlgorithm::HmacSha512,
         other => {
-            let reason =
-                format!("`{other}` is not one of hmac-sha256, hmac-sha384 and hmac-sha512");
+            let reason = format!("`{other}` is not one of hmac-sha256, hmac-sha384 and hmac-sha512");
             return Err(io::Error::other(reason));
         }
     };

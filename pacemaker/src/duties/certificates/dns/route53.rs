@@ -14,12 +14,7 @@ const VERSION: &str = "2013-04-01";
 /// The service is global, and its requests are signed for this region.
 const REGION: &str = "us-east-1";
 
-pub(super) async fn change(
-    zone: &Zone,
-    key_id: &str,
-    change: Change,
-    record: &Record,
-) -> io::Result<()> {
+pub(super) async fn change(zone: &Zone, key_id: &str, change: Change, record: &Record) -> io::Result<()> {
     let call_api = async |method, path: String, body| {
         let request = AwsRequest {
             service: "route53",
@@ -33,19 +28,12 @@ pub(super) async fn change(
     };
     let by_name = format!("/hostedzonesbyname?dnsname={}", zone.name);
     let zones = call_api(Method::GET, by_name, String::new()).await?;
-    let id = public_zone(&zones, &zone.name).ok_or_else(|| {
-        io::Error::other(format!("the account has no public zone `{}`", zone.name))
-    })?;
-    let record_query = format!(
-        "{id}/rrset?maxitems=1&name={}&type={}",
-        record.name.replace('*', "%2A"),
-        record.kind()
-    );
+    let id = public_zone(&zones, &zone.name)
+        .ok_or_else(|| io::Error::other(format!("the account has no public zone `{}`", zone.name)))?;
+    let record_query = format!("{id}/rrset?maxitems=1&name={}&type={}", record.name.replace('*', "%2A"), record.kind());
     let existing = call_api(Method::GET, record_query, String::new()).await?;
     match change_request(&existing, change, record) {
-        Some(body) => call_api(Method::POST, format!("{id}/rrset/"), body)
-            .await
-            .map(drop),
+        Some(body) => call_api(Method::POST, format!("{id}/rrset/"), body).await.map(drop),
         None => Ok(()),
     }
 }
@@ -54,9 +42,7 @@ pub(super) async fn change(
 fn public_zone(list: &str, name: &str) -> Option<String> {
     let mut zones = list.split("<HostedZone>").skip(1);
     let zone = zones.find(|zone| {
-        let is_private = texts(zone, "PrivateZone")
-            .concat()
-            .eq_ignore_ascii_case("true");
+        let is_private = texts(zone, "PrivateZone").concat().eq_ignore_ascii_case("true");
         texts(zone, "Name") == [format!("{name}.")] && !is_private
     })?;
     texts(zone, "Id").pop()
@@ -67,28 +53,16 @@ fn change_request(list: &str, change: Change, record: &Record) -> Option<String>
     // Responses have an escape code in place of `*`.
     let name = texts(list, "Name").concat().replace("\\052", "*");
     let exists = name == format!("{}.", record.name) && texts(list, "Type") == [record.kind()];
-    let old = if exists {
-        texts(list, "Value")
-    } else {
-        Vec::new()
-    };
+    let old = if exists { texts(list, "Value") } else { Vec::new() };
     let ttl = texts(list, "TTL").pop().filter(|_| exists);
     let content = record.content();
     let (action, values) = match (change, old.contains(&content)) {
         (Change::Add, true) | (Change::Remove, false) => return None,
         (Change::Add, false) => ("UPSERT", [old, vec![content]].concat()),
         (Change::Remove, true) if old.len() == 1 => ("DELETE", old),
-        (Change::Remove, true) => (
-            "UPSERT",
-            old.into_iter().filter(|one| *one != content).collect(),
-        ),
+        (Change::Remove, true) => ("UPSERT", old.into_iter().filter(|one| *one != content).collect()),
     };
-    let value = |value| {
-        format!(
-            "<ResourceRecord><Value>{}</Value></ResourceRecord>",
-            escape(value)
-        )
-    };
+    let value = |value| format!("<ResourceRecord><Value>{}</Value></ResourceRecord>", escape(value));
     Some(format!(
         "<ChangeResourceRecordSetsRequest xmlns=\"{API}/doc/{VERSION}/\"><ChangeBatch><Changes><Change>\
          <Action>{action}</Action><ResourceRecordSet><Name>{}.</Name><Type>{}</Type><TTL>{}</TTL>\

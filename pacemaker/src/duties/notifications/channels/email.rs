@@ -19,15 +19,8 @@ pub(crate) const MAIL_PASSWORD: &str = "PM_MAIL_PASSWORD";
 const STARTTLS_PORT: u16 = 587;
 const TLS_PORT: u16 = 465;
 
-pub(super) async fn send(
-    sender: &Sender,
-    to: &str,
-    message: &Notification,
-    id: &str,
-) -> Result<(), String> {
-    let server = sender
-        .replica
-        .read(|state| state.notifications().mail_server.clone());
+pub(super) async fn send(sender: &Sender, to: &str, message: &Notification, id: &str) -> Result<(), String> {
+    let server = sender.replica.read(|state| state.notifications().mail_server.clone());
     let server = server.ok_or("the cluster has no mail server")?;
     let (mut transport, from) = check_mail_server(&server)?;
     let name = sender.replica.read(|state| {
@@ -38,18 +31,13 @@ pub(super) async fn send(
     });
     transport = transport.hello_name(ClientId::Domain(name));
     if let Some((user, password)) = &server.login {
-        let password = sender
-            .sealer
-            .open(MAIL_PASSWORD, &password.0)
-            .map_err(|error| error.to_string())?;
+        let password = sender.sealer.open(MAIL_PASSWORD, &password.0).map_err(|error| error.to_string())?;
         transport = transport.credentials(Credentials::new(user.clone(), password));
     }
     let mail = Message::builder()
         .message_id(Some(format!("<{id}@{}>", from.email.domain())))
         .from(from)
-        .to(to
-            .parse()
-            .map_err(|_| "the receiver is not an email address")?)
+        .to(to.parse().map_err(|_| "the receiver is not an email address")?)
         .subject(message.title.replace(char::is_control, " "))
         .header(ContentType::TEXT_PLAIN)
         .body(details(message))
@@ -70,15 +58,10 @@ pub(super) async fn send(
 /// Checks the settings of a mail server, and returns how to connect to it, and the sender.
 ///
 /// A password is sent only over TLS. A relay that needs none may also work without.
-pub(crate) fn check_mail_server(
-    server: &MailServer,
-) -> Result<(AsyncSmtpTransportBuilder, Mailbox), String> {
-    let invalid =
-        "the URL must be smtp://HOST[:PORT] or smtps://HOST[:PORT], without a name or password";
+pub(crate) fn check_mail_server(server: &MailServer) -> Result<(AsyncSmtpTransportBuilder, Mailbox), String> {
+    let invalid = "the URL must be smtp://HOST[:PORT] or smtps://HOST[:PORT], without a name or password";
     let url = Url::parse(&server.url).map_err(|_| invalid)?;
-    let host = url
-        .host_str()
-        .filter(|_| url.username().is_empty() && url.password().is_none());
+    let host = url.host_str().filter(|_| url.username().is_empty() && url.password().is_none());
     let host = host.ok_or(invalid)?.trim_matches(['[', ']']);
     let parameters = TlsParameters::new(host.to_owned()).map_err(|error| error.to_string())?;
     let (port, tls) = match url.scheme() {
@@ -89,10 +72,7 @@ pub(crate) fn check_mail_server(
         "smtp" => (STARTTLS_PORT, Tls::Opportunistic(parameters)),
         _ => return Err(invalid.to_owned()),
     };
-    let from = server
-        .from
-        .parse()
-        .map_err(|_| "the sender is not an email address")?;
+    let from = server.from.parse().map_err(|_| "the sender is not an email address")?;
     let transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host);
     Ok((transport.port(url.port().unwrap_or(port)).tls(tls), from))
 }

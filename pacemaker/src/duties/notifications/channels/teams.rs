@@ -14,7 +14,6 @@ pub(super) fn request(request: RequestBuilder, _: &Url, message: &Notification) 
         "version": "1.2",
         "body": [block(&message.title, "bolder"), block(&details(message), "default")],
     });
-    let attachment =
-        json!({ "contentType": "application/vnd.microsoft.card.adaptive", "content": card });
+    let attachment = json!({ "contentType": "application/vnd.microsoft.card.adaptive", "content": card });
     request.json(&json!({ "type": "message", "attachments": [attachment] }))
 }

@@ -6,11 +6,7 @@ use serde_json::json;
 
 use super::details;
 
-pub(super) fn request(
-    request: RequestBuilder,
-    url: &Url,
-    message: &Notification,
-) -> RequestBuilder {
+pub(super) fn request(request: RequestBuilder, url: &Url, message: &Notification) -> RequestBuilder {
     let text = format!("{}\n{}", message.title, details(message));
     request.json(&json!({ "chat_id": chat(url), "text": text }))
 }

@@ -29,14 +29,8 @@ impl WalReader {
     /// with. If the session ends earlier, the server cancels the backup.
     pub(crate) async fn base(&self) -> io::Result<(Content, oneshot::Receiver<LogState>)> {
         let (start, stop) = match self.major {
-            ..15 => (
-                "pg_start_backup('paasmaker', true, false)",
-                "pg_stop_backup(false, false)",
-            ),
-            _ => (
-                "pg_backup_start('paasmaker', true)",
-                "pg_backup_stop(false)",
-            ),
+            ..15 => ("pg_start_backup('paasmaker', true, false)", "pg_stop_backup(false, false)"),
+            _ => ("pg_backup_start('paasmaker', true)", "pg_backup_stop(false)"),
         };
         let start = format!("SELECT ({start} - '0/0')::bigint");
         let start = number(&self.row(&start).await?, 0) / self.segment_bytes * self.segment_bytes;
@@ -58,12 +52,7 @@ impl WalReader {
         let end = stream::once(async move {
             let label = reader.row(&format!("SELECT labelfile FROM {stop}")).await?;
             let label: String = label.get(0);
-            let part = FilePart {
-                path: "backup_label".to_owned(),
-                size: label.len() as u64,
-                offset: 0,
-                length: 0,
-            };
+            let part = FilePart { path: "backup_label".to_owned(), size: label.len() as u64, offset: 0, length: 0 };
             let label = stream::iter([encode(part, label.as_bytes())]);
             let state = reader.commit_marker().await?;
             // Without a receiver, the backup was given up.

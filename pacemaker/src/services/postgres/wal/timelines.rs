@@ -13,8 +13,7 @@ impl WalReader {
     /// The position at which this server left another lineage; none if it does not descend from that.
     pub(crate) fn fork_from(&self, lineage: &str) -> Option<u64> {
         let (system, _) = self.lineage.split_once('/')?;
-        self.forks()
-            .find_map(|(timeline, end)| (lineage == format!("{system}/{timeline}")).then_some(end))
+        self.forks().find_map(|(timeline, end)| (lineage == format!("{system}/{timeline}")).then_some(end))
     }
 
     /// What an archive that ends at this position in an earlier timeline needs to continue in this one.
@@ -26,16 +25,12 @@ impl WalReader {
             length: 0,
         };
         let log = self.log(position - position % self.segment_bytes..position);
-        stream::iter([encode(history, self.history.as_bytes())])
-            .chain(log)
-            .boxed()
+        stream::iter([encode(history, self.history.as_bytes())]).chain(log).boxed()
     }
 
     /// The timeline whose file a recovery reads for a position: the newest that had begun by the end of its segment.
     pub(super) fn timeline_at(&self, position: u64) -> String {
-        let earlier = self
-            .forks()
-            .find(|(_, end)| position / self.segment_bytes < end / self.segment_bytes);
+        let earlier = self.forks().find(|(_, end)| position / self.segment_bytes < end / self.segment_bytes);
         earlier.map_or_else(|| self.timeline.clone(), |(timeline, _)| timeline)
     }
 

@@ -29,11 +29,7 @@ async fn package_is_fetched_from_any_peer_with_an_intact_copy() {
     addresses.extend(peers.iter().map(|peer| peer.address));
     let fetches = fetches(&mine, &addresses);
 
-    assert!(
-        timeout(TIME_LIMIT, fetches.fetch_one(package.clone()))
-            .await
-            .unwrap()
-    );
+    assert!(timeout(TIME_LIMIT, fetches.fetch_one(package.clone())).await.unwrap());
 
     assert!(mine.contains(&package.digest));
     assert!(mine.is_intact(&package.digest, Duration::ZERO).await);
@@ -45,23 +41,11 @@ async fn missing_package_is_relayed_from_a_peer() {
     let empty = FakePeer::start(PeerBehavior::Well).await;
     let peer = FakePeer::start(PeerBehavior::Well).await;
     let package = put(&peer.store).await;
-    let fetches = fetches(
-        &mine,
-        &[unused_address().await, empty.address, peer.address],
-    );
+    let fetches = fetches(&mine, &[unused_address().await, empty.address, peer.address]);
 
-    let (head, tail) = (
-        fetches.stream(&package, 0),
-        fetches.stream(&package, 3_999_999),
-    );
-    let head: Vec<Bytes> = timeout(TIME_LIMIT, head.try_collect())
-        .await
-        .unwrap()
-        .unwrap();
-    let tail: Vec<Bytes> = timeout(TIME_LIMIT, tail.try_collect())
-        .await
-        .unwrap()
-        .unwrap();
+    let (head, tail) = (fetches.stream(&package, 0), fetches.stream(&package, 3_999_999));
+    let head: Vec<Bytes> = timeout(TIME_LIMIT, head.try_collect()).await.unwrap().unwrap();
+    let tail: Vec<Bytes> = timeout(TIME_LIMIT, tail.try_collect()).await.unwrap().unwrap();
 
     assert_eq!(Digest::of(&head.concat()), package.digest);
     assert_eq!(tail.concat(), head.concat()[3_999_999..]);
@@ -76,9 +60,7 @@ async fn package_that_no_peer_has_is_reported_as_missing() {
 
     let not_found = fetches(&mine, &[empty.address]).fetch(&package).await;
     assert!(matches!(not_found, Err(FetchError::Nowhere)));
-    let unknown = fetches(&mine, &[empty.address, unresponsive])
-        .fetch(&package)
-        .await;
+    let unknown = fetches(&mine, &[empty.address, unresponsive]).fetch(&package).await;
     assert!(matches!(unknown, Err(FetchError::Unreachable)));
     let unreachable = fetches(&mine, &[empty.address, unused_address().await]);
     assert!(!unreachable.is_on_peer(&package.digest).await);

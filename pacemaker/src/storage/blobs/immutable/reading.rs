@@ -56,10 +56,7 @@ impl Store {
             hasher: (offset == 0).then(Hasher::default),
             remaining: size.saturating_sub(offset),
         };
-        Ok(Some(Box::pin(stream::try_unfold(
-            reader,
-            VerifyingReader::next,
-        ))))
+        Ok(Some(Box::pin(stream::try_unfold(reader, VerifyingReader::next))))
     }
 
     /// Opens a complete file for callers that verify the result themselves; none if it is not here.
@@ -70,11 +67,7 @@ impl Store {
 
     /// True if the content of a file matches its digest; otherwise, the file is deleted. Waits for `delay` after each
     /// piece.
-    pub(in crate::storage::blobs) async fn is_intact(
-        &self,
-        digest: &Digest,
-        delay: Duration,
-    ) -> bool {
+    pub(in crate::storage::blobs) async fn is_intact(&self, digest: &Digest, delay: Duration) -> bool {
         let Ok(Some(size)) = self.size(digest).await else {
             return false;
         };

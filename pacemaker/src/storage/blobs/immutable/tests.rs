@@ -14,28 +14,15 @@ async fn upload_in_parts_becomes_one_package() {
     let (directory, store) = store();
     let digest = Digest::of(b"hello, world");
 
-    assert_eq!(
-        put(&store, &digest, 0, 12, &[b"hel", b"lo"]).await.unwrap(),
-        UploadProgress::Part(5)
-    );
+    assert_eq!(put(&store, &digest, 0, 12, &[b"hel", b"lo"]).await.unwrap(), UploadProgress::Part(5));
     assert_eq!(store.partial_size(&digest).await.unwrap(), 5);
-    let wrong = put(&store, &digest, 3, 12, &[b"lo, world"])
-        .await
-        .unwrap_err();
+    let wrong = put(&store, &digest, 3, 12, &[b"lo, world"]).await.unwrap_err();
     assert!(matches!(wrong, ReceiveError::Offset(5)));
-    assert_eq!(
-        put(&store, &digest, 5, 12, &[b", world"]).await.unwrap(),
-        UploadProgress::Whole
-    );
+    assert_eq!(put(&store, &digest, 5, 12, &[b", world"]).await.unwrap(), UploadProgress::Whole);
 
     store.make_durable(&digest).await.unwrap();
     assert_eq!(store.size(&digest).await.unwrap(), Some(12));
-    assert_eq!(
-        put(&store, &digest, 0, 12, &[b"hello, world"])
-            .await
-            .unwrap(),
-        UploadProgress::Already
-    );
+    assert_eq!(put(&store, &digest, 0, 12, &[b"hello, world"]).await.unwrap(), UploadProgress::Already);
     assert_eq!(names(&directory, PARTIAL), Vec::<String>::new());
     assert!(store.contains(&digest));
 }
@@ -47,9 +34,7 @@ async fn upload_with_the_wrong_content_leaves_nothing_behind() {
 
     let error = put(&store, &digest, 0, 5, &[b"wrong"]).await.unwrap_err();
     assert!(matches!(error, ReceiveError::Mismatch { .. }));
-    let error = put(&store, &digest, 0, 5, &[b"right", b"!"])
-        .await
-        .unwrap_err();
+    let error = put(&store, &digest, 0, 5, &[b"right", b"!"]).await.unwrap_err();
     assert!(matches!(error, ReceiveError::TooLong(5)));
 
     assert_eq!(store.size(&digest).await.unwrap(), None);
@@ -65,10 +50,7 @@ async fn broken_upload_keeps_what_arrived() {
     let error = store.receive(&digest, 0, 6, body).await.unwrap_err();
 
     assert!(matches!(error, ReceiveError::BrokenOff { length: 3 }));
-    assert_eq!(
-        put(&store, &digest, 3, 6, &[b"def"]).await.unwrap(),
-        UploadProgress::Whole
-    );
+    assert_eq!(put(&store, &digest, 3, 6, &[b"def"]).await.unwrap(), UploadProgress::Whole);
 }
 
 #[tokio::test]
@@ -83,14 +65,9 @@ async fn abandoned_uploads_and_unreferenced_packages_expire() {
     age(&leftover, PARTIAL_MAX_AGE);
     let contents = ["named", "recent", "counted on", "needless"];
     let [referenced, recent, pinned, unused] = contents.map(|name| Digest::of(name.as_bytes()));
-    for (digest, content) in [&referenced, &recent, &pinned, &unused]
-        .into_iter()
-        .zip(contents)
-    {
+    for (digest, content) in [&referenced, &recent, &pinned, &unused].into_iter().zip(contents) {
         let length = content.len() as u64;
-        put(&store, digest, 0, length, &[content.as_bytes()])
-            .await
-            .unwrap();
+        put(&store, digest, 0, length, &[content.as_bytes()]).await.unwrap();
         if *digest != recent {
             age(&store.final_path(digest), GRACE);
         }
@@ -123,10 +100,7 @@ async fn corrupt_package_fails_before_the_end_of_the_read_and_is_deleted() {
             let bytes = store.read(&digest, size, 0).await.unwrap().unwrap();
             let read: Vec<io::Result<Bytes>> = bytes.collect().await;
             let (last, before) = read.split_last().unwrap();
-            assert_eq!(
-                last.as_ref().unwrap_err().kind(),
-                io::ErrorKind::InvalidData
-            );
+            assert_eq!(last.as_ref().unwrap_err().kind(), io::ErrorKind::InvalidData);
             assert!(before.len() < 3, "the last piece is held back");
         } else {
             assert!(!store.is_intact(&digest, Duration::ZERO).await);
@@ -141,13 +115,8 @@ async fn corrupt_package_fails_before_the_end_of_the_read_and_is_deleted() {
 async fn package_that_was_cut_short_is_not_read() {
     let (_directory, store) = store();
     let digest = Digest::of(b"hello, world");
-    put(&store, &digest, 0, 12, &[b"hello, world"])
-        .await
-        .unwrap();
-    let file = fs::File::options()
-        .write(true)
-        .open(store.final_path(&digest))
-        .unwrap();
+    put(&store, &digest, 0, 12, &[b"hello, world"]).await.unwrap();
+    let file = fs::File::options().write(true).open(store.final_path(&digest)).unwrap();
     file.set_len(5).unwrap();
 
     assert!(store.read(&digest, 12, 0).await.unwrap().is_none());
@@ -172,11 +141,7 @@ async fn package_deleted_from_the_disk_is_detected_as_missing() {
 fn flip_a_bit(path: &Path, at: u64) {
     use std::os::unix::fs::FileExt as _;
 
-    let file = fs::File::options()
-        .read(true)
-        .write(true)
-        .open(path)
-        .unwrap();
+    let file = fs::File::options().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).unwrap();
     file.write_all_at(&[byte[0] ^ 1], at).unwrap();
@@ -195,13 +160,8 @@ async fn put(
     total: u64,
     chunks: &[&[u8]],
 ) -> Result<UploadProgress, ReceiveError> {
-    let chunks: Vec<Result<Bytes, Infallible>> = chunks
-        .iter()
-        .map(|piece| Ok(Bytes::copy_from_slice(piece)))
-        .collect();
-    store
-        .receive(digest, offset, total, stream::iter(chunks))
-        .await
+    let chunks: Vec<Result<Bytes, Infallible>> = chunks.iter().map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
+    store.receive(digest, offset, total, stream::iter(chunks)).await
 }
 
 fn names(directory: &TempDir, inner: &str) -> Vec<String> {

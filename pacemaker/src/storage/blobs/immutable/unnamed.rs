@@ -50,25 +50,16 @@ impl Store {
         let target = self.partial(&digest);
         blocking(move || -> io::Result<()> { rename(&unnamed.path, target) }).await?;
         // The rest is the same as for an upload that has arrived completely.
-        self.receive(&digest, size, size, stream::empty::<io::Result<Bytes>>())
-            .await?;
+        self.receive(&digest, size, size, stream::empty::<io::Result<Bytes>>()).await?;
         Ok(PackageReference { digest, size })
     }
 }
 
 impl UnnamedFile {
     fn begin(store: Store) -> io::Result<Self> {
-        let name =
-            random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
+        let name = random_key().ok_or_else(|| io::Error::other("could not generate random bytes"))?;
         let path = store.inner.directory.join(PARTIAL).join(name);
-        Ok(Self {
-            file: File::create_new(&path)?,
-            store,
-            path,
-            hasher: Hasher::default(),
-            length: 0,
-            checked: 0,
-        })
+        Ok(Self { file: File::create_new(&path)?, store, path, hasher: Hasher::default(), length: 0, checked: 0 })
     }
 
     fn write(mut self, chunk: &[u8]) -> Result<Self, ReceiveError> {

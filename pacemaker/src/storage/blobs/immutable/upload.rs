@@ -35,25 +35,13 @@ impl Upload {
         total: u64,
         guard: OwnedMutexGuard<()>,
     ) -> Result<Self, ReceiveError> {
-        let file = OpenOptions::new()
-            .create(true)
-            .read(true)
-            .append(true)
-            .open(store.partial(&incoming.parts))?;
+        let file = OpenOptions::new().create(true).read(true).append(true).open(store.partial(&incoming.parts))?;
         let length = file.metadata()?.len();
         if length != offset {
             return Err(ReceiveError::Offset(length));
         }
         let hasher = (length == 0).then(Hasher::default);
-        let upload = Self {
-            store,
-            incoming,
-            total,
-            file,
-            length,
-            hasher,
-            _guard: guard,
-        };
+        let upload = Self { store, incoming, total, file, length, hasher, _guard: guard };
         let inner = &upload.store.inner;
         let needed = total.saturating_sub(length);
         let checked = disk_space::check(&inner.directory, inner.kind.name, needed);
@@ -104,9 +92,7 @@ impl Upload {
     fn flush(&self) -> io::Result<()> {
         self.file.sync_all()?;
         let final_path = self.store.final_path(&self.incoming.digest);
-        let shard = final_path
-            .parent()
-            .expect("a file is in its shard's directory");
+        let shard = final_path.parent().expect("a file is in its shard's directory");
         if !shard.try_exists()? {
             fs::create_dir_all(shard)?;
             sync_directory(&self.store.inner.directory)?;
@@ -121,9 +107,7 @@ impl Upload {
 
     /// Returns a result. After an error that makes it impossible to continue, the file is deleted.
     fn or_remove<T>(&self, result: Result<T, ReceiveError>) -> Result<T, ReceiveError> {
-        let is_fatal = result
-            .as_ref()
-            .is_err_and(|error| !matches!(error, ReceiveError::Io(_)));
+        let is_fatal = result.as_ref().is_err_and(|error| !matches!(error, ReceiveError::Io(_)));
         if is_fatal && let Err(error) = disk::remove(&self.store.partial(&self.incoming.parts)) {
             tracing::warn!(digest = %self.incoming.digest, %error, "could not delete a useless upload");
         }

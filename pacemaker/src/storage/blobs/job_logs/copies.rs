@@ -46,13 +46,7 @@ pub(crate) struct ForwardOutcome {
 
 impl JobLogs {
     /// Forwards an append to the leader; none if it does not answer.
-    pub(crate) async fn forward(
-        &self,
-        leader: &Peer,
-        job: JobId,
-        offset: u64,
-        chunk: Bytes,
-    ) -> Option<ForwardOutcome> {
+    pub(crate) async fn forward(&self, leader: &Peer, job: JobId, offset: u64, chunk: Bytes) -> Option<ForwardOutcome> {
         let path = jobs::APPEND_LOG.path_to(&job);
         let peers = &self.inner.peers;
         let request = peers.request(leader, Method::POST, &path).ok()?;
@@ -66,11 +60,7 @@ impl JobLogs {
             .ok()?;
         let (status, headers) = (answer.status(), answer.headers().clone());
         let body = answer.bytes().await.ok()?;
-        Some(ForwardOutcome {
-            status,
-            headers,
-            body,
-        })
+        Some(ForwardOutcome { status, headers, body })
     }
 
     /// On the leader: fetches what a majority has beyond this copy, once for each job and term.
@@ -97,13 +87,7 @@ impl JobLogs {
     }
 
     /// Sends the bytes from `from` on to the followers.
-    pub(super) async fn replicate(
-        &self,
-        job: JobId,
-        from: u64,
-        length: u64,
-        group: &Group,
-    ) -> Result<(), ShareError> {
+    pub(super) async fn replicate(&self, job: JobId, from: u64, length: u64, group: &Group) -> Result<(), ShareError> {
         let others = self.responsive_peers(group);
         let sends = others.iter().map(|peer| async move {
             let sent = self.send(peer, job, from, length, group.term).await;
@@ -120,19 +104,10 @@ impl JobLogs {
     fn responsive_peers(&self, group: &Group) -> Vec<Peer> {
         let mut lagging = self.inner.lagging.lock();
         lagging.retain(|_, since| since.elapsed() < LAGGING_TIME);
-        let (late, responsive): (Vec<Peer>, Vec<Peer>) = group
-            .others()
-            .into_iter()
-            .partition(|peer| lagging.contains_key(&peer.member));
-        let members = responsive
-            .iter()
-            .map(|peer| peer.member)
-            .chain([group.local_id]);
-        if late.is_empty() || group.has_majority(&members.collect()) {
-            responsive
-        } else {
-            group.others()
-        }
+        let (late, responsive): (Vec<Peer>, Vec<Peer>) =
+            group.others().into_iter().partition(|peer| lagging.contains_key(&peer.member));
+        let members = responsive.iter().map(|peer| peer.member).chain([group.local_id]);
+        if late.is_empty() || group.has_majority(&members.collect()) { responsive } else { group.others() }
     }
 
     /// Waits until a majority has succeeded, and returns its members. Fails if one of them knows a newer leader.
@@ -149,21 +124,11 @@ impl JobLogs {
             }
             tracing::debug!(%job, %error, "could not copy a job's log from or to a peer");
         }
-        if group.has_majority(&done) {
-            Ok(done)
-        } else {
-            Err(ShareError::NoMajority)
-        }
+        if group.has_majority(&done) { Ok(done) } else { Err(ShareError::NoMajority) }
     }
 
     /// Fetches what a peer has beyond this disk's copy.
-    pub(super) async fn fetch(
-        &self,
-        peer: &Peer,
-        extent: Extent,
-        job: JobId,
-        term: u64,
-    ) -> Result<(), ShareError> {
+    pub(super) async fn fetch(&self, peer: &Peer, extent: Extent, job: JobId, term: u64) -> Result<(), ShareError> {
         let silent = |_| ShareError::Silent(peer.member);
         for _ in 0..EXCHANGES_MAX {
             let length = self.length(job).await?;
@@ -192,14 +157,7 @@ impl JobLogs {
     }
 
     /// Extends a peer's copy to `length`.
-    async fn send(
-        &self,
-        peer: &Peer,
-        job: JobId,
-        from: u64,
-        length: u64,
-        term: u64,
-    ) -> Result<(), ShareError> {
+    async fn send(&self, peer: &Peer, job: JobId, from: u64, length: u64, term: u64) -> Result<(), ShareError> {
         let mut at = from;
         for _ in 0..EXCHANGES_MAX {
             let (chunk, _) = self.read(job, at).await.map_err(AppendError::Io)?;
@@ -221,12 +179,7 @@ impl JobLogs {
         Err(ShareError::Silent(peer.member))
     }
 
-    fn request(
-        &self,
-        peer: &Peer,
-        method: Method,
-        job: JobId,
-    ) -> Result<RequestBuilder, ShareError> {
+    fn request(&self, peer: &Peer, method: Method, job: JobId) -> Result<RequestBuilder, ShareError> {
         let request = self.inner.peers.request(peer, method, &job_log_path(job));
         let request = request.map_err(|_| ShareError::Silent(peer.member))?;
         Ok(request.timeout(CHUNK_TIMEOUT))

@@ -17,22 +17,14 @@ async fn majority_is_enough_whatever_the_others_do() {
     let one = FakePeer::start(PeerBehavior::Well).await;
     let other = FakePeer::start(PeerBehavior::BreaksOff(1)).await;
     let (_listener, unresponsive) = silent_listener().await;
-    let voters = [
-        unresponsive,
-        one.address,
-        unused_address().await,
-        other.address,
-    ];
+    let voters = [unresponsive, one.address, unused_address().await, other.address];
     let pushes = Pushes::new(store, group(&voters));
 
     let pushed = timeout(TIME_LIMIT, pushes.to_majority(&package)).await;
 
     pushed.expect("the deaf one is not waited for").unwrap();
     for peer in [one, other] {
-        assert_eq!(
-            peer.store.size(&package.digest).await.unwrap(),
-            Some(package.size)
-        );
+        assert_eq!(peer.store.size(&package.digest).await.unwrap(), Some(package.size));
     }
 }
 
@@ -44,10 +36,7 @@ async fn interrupted_push_to_a_peer_is_resumed() {
     let peer = FakePeer::start(PeerBehavior::BreaksOff(3 + ATTEMPTS)).await;
     let pushes = Pushes::new(store, group(&[peer.address]));
 
-    timeout(TIME_LIMIT, pushes.to_majority(&package))
-        .await
-        .unwrap()
-        .unwrap();
+    timeout(TIME_LIMIT, pushes.to_majority(&package)).await.unwrap().unwrap();
 
     assert!(peer.store.contains(&package.digest));
 }
@@ -58,29 +47,13 @@ async fn push_without_a_majority_reports_the_number_of_copies() {
     let package = put(&store).await;
     let one = FakePeer::start(PeerBehavior::Well).await;
     let full = FakePeer::start(PeerBehavior::Full).await;
-    let voters = [
-        one.address,
-        full.address,
-        unused_address().await,
-        unused_address().await,
-    ];
+    let voters = [one.address, full.address, unused_address().await, unused_address().await];
     let pushes = Pushes::new(store.clone(), group(&voters));
 
-    let pushed = timeout(TIME_LIMIT, pushes.to_majority(&package))
-        .await
-        .unwrap();
+    let pushed = timeout(TIME_LIMIT, pushes.to_majority(&package)).await.unwrap();
 
     let error = pushed.unwrap_err();
-    assert!(
-        matches!(
-            error,
-            PushError::NoMajority {
-                stored: 2,
-                voters: 5
-            }
-        ),
-        "{error}"
-    );
+    assert!(matches!(error, PushError::NoMajority { stored: 2, voters: 5 }), "{error}");
     assert!(store.contains(&package.digest), "it can be tried again");
 }
 
@@ -89,21 +62,14 @@ async fn corrupt_package_is_deleted_instead_of_pushed() {
     let (directory, store) = store();
     let package = put(&store).await;
     let (shard, _) = package.digest.as_str().split_at(2);
-    let path = directory
-        .path()
-        .join("packages")
-        .join(shard)
-        .join(package.digest.as_str());
+    let path = directory.path().join("packages").join(shard).join(package.digest.as_str());
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[100] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     let peer = FakePeer::start(PeerBehavior::Well).await;
     let pushes = Pushes::new(store.clone(), group(&[peer.address]));
 
-    let error = timeout(TIME_LIMIT, pushes.to_majority(&package))
-        .await
-        .unwrap()
-        .unwrap_err();
+    let error = timeout(TIME_LIMIT, pushes.to_majority(&package)).await.unwrap().unwrap_err();
 
     assert!(matches!(error, PushError::Damaged), "{error}");
     assert!(!store.contains(&package.digest));

@@ -13,15 +13,8 @@ fn check(line: &[u8], expected: Result<(&str, Option<&[u8]>), Refusal>) {
             assert_eq!(length, stream.len() - 4);
             Ok((line.escape_ascii().to_string(), None))
         }
-        ParseOutcome::Other(SubstituteHead {
-            original: Some(OriginalHead::Refused(refusal)),
-            ..
-        }) => Err(refusal),
-        ParseOutcome::Other(SubstituteHead {
-            length,
-            head,
-            original,
-        }) => {
+        ParseOutcome::Other(SubstituteHead { original: Some(OriginalHead::Refused(refusal)), .. }) => Err(refusal),
+        ParseOutcome::Other(SubstituteHead { length, head, original }) => {
             assert_eq!(length, stream.len() - 4);
             let head = String::from_utf8(head).unwrap();
             let (line, lines) = head.split_once("\r\n").unwrap();
@@ -40,29 +33,16 @@ fn check(line: &[u8], expected: Result<(&str, Option<&[u8]>), Refusal>) {
 
 #[test]
 fn head_that_hyper_accepts_is_left_unchanged() {
-    for line in [
-        "GET / HTTP/1.1",
-        "GET /a?b=%20&c={}|[]^\\~ HTTP/1.0",
-        "propfind /%zz/../ HTTP/1.1",
-    ] {
+    for line in ["GET / HTTP/1.1", "GET /a?b=%20&c={}|[]^\\~ HTTP/1.0", "propfind /%zz/../ HTTP/1.1"] {
         check(line.as_bytes(), Ok((&line.replace('\\', "\\\\"), None)));
     }
 }
 
 #[test]
 fn target_that_hyper_would_reject_is_percent_encoded() {
-    check(
-        b"GET /s?q=\"x\" HTTP/1.1",
-        Ok(("GET /s?q=%22x%22 HTTP/1.1", Some(b"/s?q=\"x\""))),
-    );
-    check(
-        b"GET /caf\xe9#<x> HTTP/1.1",
-        Ok(("GET /caf%E9%23%3Cx%3E HTTP/1.1", Some(b"/caf\xe9#<x>"))),
-    );
-    check(
-        b"GET http://one.test?`x HTTP/1.1",
-        Ok(("GET http://one.test?%60x HTTP/1.1", Some(b"/?`x"))),
-    );
+    check(b"GET /s?q=\"x\" HTTP/1.1", Ok(("GET /s?q=%22x%22 HTTP/1.1", Some(b"/s?q=\"x\""))));
+    check(b"GET /caf\xe9#<x> HTTP/1.1", Ok(("GET /caf%E9%23%3Cx%3E HTTP/1.1", Some(b"/caf\xe9#<x>"))));
+    check(b"GET http://one.test?`x HTTP/1.1", Ok(("GET http://one.test?%60x HTTP/1.1", Some(b"/?`x"))));
     check(b"OPTIONS * HTTP/1.1", Ok(("OPTIONS * HTTP/1.1", None)));
     check(b"GET / HTTP/1.7", Ok(("GET / HTTP/1.1", None)));
 }
@@ -86,10 +66,9 @@ fn ambiguous_framing_is_rejected() {
         for target in ["/", "/\""] {
             let head = format!("POST {target} HTTP/1.1\r\n{lines}\r\n\r\n");
             let found = match parse(head.as_bytes()) {
-                ParseOutcome::Other(SubstituteHead {
-                    original: Some(OriginalHead::Refused(refusal)),
-                    ..
-                }) => Some(refusal),
+                ParseOutcome::Other(SubstituteHead { original: Some(OriginalHead::Refused(refusal)), .. }) => {
+                    Some(refusal)
+                }
                 ParseOutcome::Plain(_) | ParseOutcome::Other(_) => None,
                 ParseOutcome::Partial => panic!("{head}"),
             };
@@ -122,29 +101,15 @@ fn partial_head_is_buffered_up_to_the_size_limit() {
         b"GET /\xe9 HTTP/1.1\r\nhost: one.",
         b"GET / HTTP/1.1\r\nhost: one.test\r\n",
     ] {
-        assert_eq!(
-            parse(prefix),
-            ParseOutcome::Partial,
-            "{}",
-            prefix.escape_ascii()
-        );
+        assert_eq!(parse(prefix), ParseOutcome::Partial, "{}", prefix.escape_ascii());
     }
     let refusal = |bytes: Vec<u8>| match parse(&bytes) {
-        ParseOutcome::Other(SubstituteHead {
-            original: Some(OriginalHead::Refused(refusal)),
-            ..
-        }) => refusal,
+        ParseOutcome::Other(SubstituteHead { original: Some(OriginalHead::Refused(refusal)), .. }) => refusal,
         other => panic!("{other:?}"),
     };
     let long = vec![b'a'; HEAD_MAX_BYTES];
-    assert_eq!(
-        refusal([&b"GET /"[..], &long].concat()),
-        Refusal::TargetTooLong
-    );
-    assert_eq!(
-        refusal([&b"GET / HTTP/1.1\r\nx: "[..], &long].concat()),
-        Refusal::HeadTooLarge
-    );
+    assert_eq!(refusal([&b"GET /"[..], &long].concat()), Refusal::TargetTooLong);
+    assert_eq!(refusal([&b"GET / HTTP/1.1\r\nx: "[..], &long].concat()), Refusal::HeadTooLarge);
     let many = "a:\r\n".repeat(LINES_MAX + 1);
     let many = format!("GET / HTTP/1.1\r\n{many}\r\n");
     assert_eq!(refusal(many.into_bytes()), Refusal::HeadTooLarge);

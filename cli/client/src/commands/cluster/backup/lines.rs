@@ -11,15 +11,7 @@ use crate::error::{CommandError, CommandResult, code};
 
 /// The most that a file with the lines may have. They take a few hundred bytes, and people add notes.
 pub const LINES_MAX_BYTES: u64 = 64 * 1024;
-const NAMES: [&str; 7] = [
-    "BUCKET",
-    "ENDPOINT",
-    "REGION",
-    "ACCESS_KEY",
-    "SECRET_KEY",
-    "CLUSTER",
-    "PASSPHRASE",
-];
+const NAMES: [&str; 7] = ["BUCKET", "ENDPOINT", "REGION", "ACCESS_KEY", "SECRET_KEY", "CLUSTER", "PASSPHRASE"];
 
 /// Everything that a restore needs.
 #[derive(Debug)]
@@ -44,33 +36,19 @@ impl RestoreLines {
             .next("if you have compressed a backup, unpack it first")
         };
         let text = common::text::decode(bytes).map_err(|error| refuse(error.to_string()))?;
-        let parsed = dotenv::parse(&without_notes(&text))
-            .map_err(|error| refuse(error.to_string()))?
-            .variables
-            .into_iter();
-        let values: BTreeMap<String, String> = parsed
-            .map(|(name, value)| (name.as_str().to_ascii_uppercase(), value))
-            .collect();
+        let parsed =
+            dotenv::parse(&without_notes(&text)).map_err(|error| refuse(error.to_string()))?.variables.into_iter();
+        let values: BTreeMap<String, String> =
+            parsed.map(|(name, value)| (name.as_str().to_ascii_uppercase(), value)).collect();
         let optional = |name: &str| values.get(name).filter(|value| !value.is_empty()).cloned();
-        let required =
-            |name: &str| optional(name).ok_or_else(|| refuse(format!("`{name}` is missing")));
-        let (url, access_key, cluster) = (
-            required("BUCKET")?,
-            required("ACCESS_KEY")?,
-            required("CLUSTER")?,
-        );
+        let required = |name: &str| optional(name).ok_or_else(|| refuse(format!("`{name}` is missing")));
+        let (url, access_key, cluster) = (required("BUCKET")?, required("ACCESS_KEY")?, required("CLUSTER")?);
         let secret = match optional("SECRET_KEY") {
             Some(secret) => Secret::new(secret),
             None => Secrets::new(action).ask(&format!("Secret key of {access_key}"))?,
         };
         Ok(Self {
-            bucket: Bucket {
-                url,
-                endpoint: optional("ENDPOINT"),
-                region: optional("REGION"),
-                access_key,
-                secret,
-            },
+            bucket: Bucket { url, endpoint: optional("ENDPOINT"), region: optional("REGION"), access_key, secret },
             cluster,
             passphrase: optional("PASSPHRASE").map(Secret::new),
         })
@@ -78,13 +56,7 @@ impl RestoreLines {
 
     /// The text, with its secrets.
     pub(crate) fn reveal(&self) -> String {
-        let Bucket {
-            url,
-            endpoint,
-            region,
-            access_key,
-            secret,
-        } = &self.bucket;
+        let Bucket { url, endpoint, region, access_key, secret } = &self.bucket;
         let lines = [
             ("BUCKET", Some(url.as_str())),
             ("ENDPOINT", endpoint.as_deref()),
@@ -92,16 +64,9 @@ impl RestoreLines {
             ("ACCESS_KEY", Some(access_key.as_str())),
             ("SECRET_KEY", Some(secret.reveal())),
             ("CLUSTER", Some(self.cluster.as_str())),
-            (
-                "PASSPHRASE",
-                Some(self.passphrase.as_ref().map_or("", Secret::reveal)),
-            ),
+            ("PASSPHRASE", Some(self.passphrase.as_ref().map_or("", Secret::reveal))),
         ];
-        dotenv::write(
-            lines
-                .into_iter()
-                .filter_map(|(name, value)| Some((name, value?))),
-        )
+        dotenv::write(lines.into_iter().filter_map(|(name, value)| Some((name, value?))))
     }
 }
 
@@ -115,15 +80,11 @@ fn without_notes(text: &str) -> String {
         return text.to_owned();
     }
     let is_setting = |line: &str| {
-        let name = line
-            .split_once('=')
-            .map_or("", |(name, _)| name.trim().trim_start_matches("export "));
+        let name = line.split_once('=').map_or("", |(name, _)| name.trim().trim_start_matches("export "));
         NAMES.iter().any(|known| known.eq_ignore_ascii_case(name))
     };
     let text = text.replace("\r\n", "\n");
-    let lines = text
-        .split(['\n', '\r'])
-        .map(|line| if is_setting(line) { line } else { "" });
+    let lines = text.split(['\n', '\r']).map(|line| if is_setting(line) { line } else { "" });
     Vec::from_iter(lines).join("\n")
 }
 
@@ -133,17 +94,12 @@ mod tests {
 
     #[test]
     fn lines_are_read_as_people_save_them() {
-        let text = "BUCKET=s3://backups/one\nACCESS_KEY=me\nSECRET_KEY=a/b+c\nCLUSTER=c1\nPASSPHRASE=\"it's #1, é $HOME\"\n";
+        let text =
+            "BUCKET=s3://backups/one\nACCESS_KEY=me\nSECRET_KEY=a/b+c\nCLUSTER=c1\nPASSPHRASE=\"it's #1, é $HOME\"\n";
         let lines = RestoreLines::parse(text.as_bytes(), "read").unwrap();
-        assert_eq!(
-            lines.passphrase.as_ref().unwrap().reveal(),
-            "it's #1, é $HOME"
-        );
+        assert_eq!(lines.passphrase.as_ref().unwrap().reveal(), "it's #1, é $HOME");
         let printed = lines.reveal();
-        let utf16: Vec<u8> = format!("\u{feff}{printed}")
-            .encode_utf16()
-            .flat_map(u16::to_le_bytes)
-            .collect();
+        let utf16: Vec<u8> = format!("\u{feff}{printed}").encode_utf16().flat_map(u16::to_le_bytes).collect();
 
         for saved in [
             printed.replace('\n', "\r\n").into_bytes(),
@@ -151,21 +107,14 @@ mod tests {
             printed.replace("BUCKET=", "bucket = ").into_bytes(),
             utf16,
             // S7
-            format!("Backups are kept in s3://backups/one.\n\nKeep these lines.\n\n{printed}Bucket: it's Ada's").into_bytes(),
+            format!("Backups are kept in s3://backups/one.\n\nKeep these lines.\n\n{printed}Bucket: it's Ada's")
+                .into_bytes(),
             serde_json::json!({ "url": "s3://backups/one", "restore_lines": printed }).to_string().into_bytes(),
         ] {
-            assert_eq!(
-                RestoreLines::parse(&saved, "read").unwrap().reveal(),
-                printed
-            );
+            assert_eq!(RestoreLines::parse(&saved, "read").unwrap().reveal(), printed);
         }
         assert!(!format!("{lines:?}").contains("a/b+c"));
-        let error = RestoreLines::parse(printed.replace("CLUSTER", "OTHER").as_bytes(), "read")
-            .unwrap_err();
-        assert!(
-            error.reason.contains("`CLUSTER` is missing"),
-            "{}",
-            error.reason
-        );
+        let error = RestoreLines::parse(printed.replace("CLUSTER", "OTHER").as_bytes(), "read").unwrap_err();
+        assert!(error.reason.contains("`CLUSTER` is missing"), "{}", error.reason);
     }
 }

@@ -20,49 +20,28 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The node's public addresses to which this computer has a route, each with the local address of that route.
 fn routes(node: &Node) -> Vec<(IpAddr, IpAddr)> {
     let source = |address: IpAddr| {
-        let socket = UdpSocket::bind(if address.is_ipv4() {
-            "0.0.0.0:0"
-        } else {
-            "[::]:0"
-        })
-        .ok()?;
+        let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
         socket.connect((address, 9)).ok()?;
         Some((address, socket.local_addr().ok()?.ip()))
     };
-    node.visitor_addresses()
-        .iter()
-        .copied()
-        .filter_map(source)
-        .collect()
+    node.visitor_addresses().iter().copied().filter_map(source).collect()
 }
 
 /// Requests the trial's page from the node's router, at each of its addresses.
 pub(super) async fn request(node: &Node, url: &str) -> Result<(), String> {
     let url = reqwest::Url::parse(url).map_err(|error| format!("its URL is invalid: {error}"))?;
-    let (routes, port) = (
-        routes(node),
-        url.port_or_known_default().unwrap_or_default(),
-    );
-    let correct = format!(
-        "correct its public addresses with `pm node address {} ADDRESS`",
-        node.id
-    );
+    let (routes, port) = (routes(node), url.port_or_known_default().unwrap_or_default());
+    let correct = format!("correct its public addresses with `pm node address {} ADDRESS`", node.id);
     if routes.is_empty() {
         return Err(format!("this computer has no route to the node: {correct}"));
     }
-    for address in routes
-        .into_iter()
-        .map(|(address, _)| SocketAddr::new(address, port))
-    {
+    for address in routes.into_iter().map(|(address, _)| SocketAddr::new(address, port)) {
         // The page is public, and the cluster may sign its certificates itself.
         let client = node::http::following_redirects()
             .no_proxy()
             .tls_danger_accept_invalid_certs(true)
             .resolve(url.host_str().unwrap_or_default(), address);
-        let client = client
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(REQUEST_TIMEOUT)
-            .build();
+        let client = client.connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).build();
         match async { client?.get(url.clone()).send().await }.await {
             // A workspace may ask for a password.
             Ok(response)
@@ -101,10 +80,9 @@ pub(super) async fn bypass(
     let allowed = firewall.map_or(&[][..], |view| &view.allowed);
     let is_admitted = |source: IpAddr| {
         allowed.iter().any(|network| network.contains(source))
-            || nodes.iter().any(|one| {
-                one.description.peer_addresses().contains(&source)
-                    || one.public_addresses.contains(&source)
-            })
+            || nodes
+                .iter()
+                .any(|one| one.description.peer_addresses().contains(&source) || one.public_addresses.contains(&source))
     };
     let known = match firewall {
         None => Some("the cluster is too old for a firewall: run `pm cluster upgrade`".to_owned()),
@@ -125,17 +103,11 @@ pub(super) async fn bypass(
         );
     }
     let attempts = routes.iter().map(async |(address, _)| {
-        timeout(CONNECT_TIMEOUT, TcpStream::connect((*address, port)))
-            .await
-            .ok()?
-            .ok()?
-            .peer_addr()
-            .ok()
+        timeout(CONNECT_TIMEOUT, TcpStream::connect((*address, port))).await.ok()?.ok()?.peer_addr().ok()
     });
     let open = join_all(attempts).await.into_iter().flatten().next();
     let unknown = "if this computer is not in a network that `pm cluster firewall` lists, a proxy or NAT gives visitors an admitted address: close the port there";
-    let problem =
-        open.map(|address| format!("{address} is open; {}", known.as_deref().unwrap_or(unknown)));
+    let problem = open.map(|address| format!("{address} is open; {}", known.as_deref().unwrap_or(unknown)));
     // This computer's own network may block high ports.
     (
         "cannot be reached around the router",

@@ -40,11 +40,8 @@ impl Trial {
         // An interrupted check leaves its application behind.
         delete(connection).await?;
         let is_confined = closed.is_some();
-        let closed: Vec<String> = closed
-            .into_iter()
-            .flatten()
-            .map(|address| format!("{}:{}", address.ip(), address.port()))
-            .collect();
+        let closed: Vec<String> =
+            closed.into_iter().flatten().map(|address| format!("{}:{}", address.ip(), address.port())).collect();
         let env = json!({ "TARGET_HOST": target.host, "TARGET_PORT": target.port.to_string(), "NODE_APIS": closed.join(" ") });
         // With `port`, it gets an own network, which depends on more of the machine.
         let manifest = json!({
@@ -66,18 +63,11 @@ impl Trial {
         }
         let deployment = Deployment::of_directory(directory.path().to_owned());
         let deployed = deployment.deploy(&connection.silent()).await?;
-        let versions = connection
-            .application(&deployed.application)
-            .await?
-            .versions
-            .into_iter();
+        let versions = connection.application(&deployed.application).await?.versions.into_iter();
         Ok(Self {
             is_confined,
             url: deployed.urls.into_iter().next().unwrap_or_default(),
-            instances: versions
-                .flat_map(|version| version.instance_types)
-                .flat_map(|one| one.instances)
-                .collect(),
+            instances: versions.flat_map(|version| version.instance_types).flat_map(|one| one.instances).collect(),
         })
     }
 }
@@ -94,21 +84,11 @@ pub(super) async fn delete(connection: &Connection) -> CommandResult {
             None => break application,
         }
     };
-    let mut types = application
-        .versions
-        .iter()
-        .flat_map(|version| &version.instance_types);
+    let mut types = application.versions.iter().flat_map(|version| &version.instance_types);
     if !application.services.is_empty() || types.any(|one| one.name.as_str() != TYPE) {
-        return Err(CommandError::failed(
-            ACTION,
-            format!("another application is called `{TRIAL_APPLICATION}`"),
-        )
-        .next("choose another --workspace"));
+        return Err(CommandError::failed(ACTION, format!("another application is called `{TRIAL_APPLICATION}`"))
+            .next("choose another --workspace"));
     }
-    let started = connection
-        .change(&DELETE, application.id, &(), ACTION)
-        .await?;
-    follow(&connection.silent(), started.job, ACTION)
-        .await
-        .map(drop)
+    let started = connection.change(&DELETE, application.id, &(), ACTION).await?;
+    follow(&connection.silent(), started.job, ACTION).await.map(drop)
 }

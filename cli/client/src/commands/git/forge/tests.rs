@@ -20,12 +20,7 @@ async fn changes(forge: Forge, old: Value, status: u16) -> Vec<(String, Value)> 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let client = node::http::builder().no_proxy().build().unwrap();
-    let api = ForgeApi {
-        client,
-        forge,
-        url,
-        token: None,
-    };
+    let api = ForgeApi { client, forge, url, token: None };
     let (sender, mut received) = unbounded_channel();
     let (sender, old) = (&sender, &old);
     let respond = move |request: hyper::Request<Incoming>| async move {
@@ -33,10 +28,7 @@ async fn changes(forge: Forge, old: Value, status: u16) -> Vec<(String, Value)> 
         let body = request.into_body().collect().await.unwrap().to_bytes();
         let response = hyper::Response::builder().header("connection", "close");
         let (response, page) = if line.starts_with("GET /hooks?page=1&") {
-            (
-                response.header("link", "</hooks?page=2>; rel=\"next\""),
-                json!([{ "id": 1 }]),
-            )
+            (response.header("link", "</hooks?page=2>; rel=\"next\""), json!([{ "id": 1 }]))
         } else if line.starts_with("GET ") {
             (response, json!([old]))
         } else {
@@ -48,8 +40,7 @@ async fn changes(forge: Forge, old: Value, status: u16) -> Vec<(String, Value)> 
     };
     let serve = async {
         while let Ok((stream, _)) = listener.accept().await {
-            let connection =
-                http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond));
+            let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond));
             connection.await.unwrap();
         }
     };
@@ -85,9 +76,7 @@ async fn webhook_at_gitlab_is_deleted_only_after_its_replacement_exists() {
 }
 
 fn pause(status: u16, headers: &[(&str, u64)]) -> Option<u64> {
-    let headers = headers
-        .iter()
-        .map(|(name, value)| (name.parse().unwrap(), (*value).into()));
+    let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), (*value).into()));
     pause_of(StatusCode::from_u16(status).unwrap(), &headers.collect())
 }
 

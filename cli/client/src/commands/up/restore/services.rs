@@ -32,18 +32,10 @@ struct LostService<'a> {
 async fn wait_for_earlier_run(connection: &Connection) -> CommandResult {
     let applications = connection.client.applications(None, None).await;
     for application in applications.map_err(connection.failed(ACTION))? {
-        let own = application
-            .services
-            .iter()
-            .filter(|service| service.of.is_none());
-        for service in
-            own.filter(|service| service.missing.is_some() && service.under_way.is_some())
-        {
+        let own = application.services.iter().filter(|service| service.of.is_none());
+        for service in own.filter(|service| service.missing.is_some() && service.under_way.is_some()) {
             let service = ServiceRef::new(application.id, &service.name);
-            wait_until(connection, service, ACTION, |service| {
-                service.under_way.is_none()
-            })
-            .await?;
+            wait_until(connection, service, ACTION, |service| service.under_way.is_none()).await?;
         }
     }
     Ok(())
@@ -51,10 +43,7 @@ async fn wait_for_earlier_run(connection: &Connection) -> CommandResult {
 
 /// Restores every service whose data is missing, in a cluster whose backup was `backup_time` then. Returns false if one could
 /// not be restored.
-pub(super) async fn restore_missing(
-    connection: &Connection,
-    backup_time: Timestamp,
-) -> CommandResult<bool> {
+pub(super) async fn restore_missing(connection: &Connection, backup_time: Timestamp) -> CommandResult<bool> {
     connection.inform(&format!(
         "The code, settings and secrets are from {} ({}).",
         local(backup_time),
@@ -62,27 +51,15 @@ pub(super) async fn restore_missing(
     ));
     wait_for_earlier_run(connection).await?;
     let client = &connection.client;
-    let found = tokio::try_join!(
-        client.applications(None, None),
-        client.get(&UNKNOWN, (), &NoQuery {})
-    );
+    let found = tokio::try_join!(client.applications(None, None), client.get(&UNKNOWN, (), &NoQuery {}));
     let (applications, mut newer) = found.map_err(connection.failed(ACTION))?;
-    newer
-        .unknown
-        .retain(|backup| backup.may_follow(backup_time));
+    newer.unknown.retain(|backup| backup.may_follow(backup_time));
     for failure in &newer.failures {
         connection.inform(&format!("notice: {failure}"));
     }
     let lost = applications.iter().flat_map(|application| {
-        let services = application
-            .services
-            .iter()
-            .filter(|service| service.of.is_none() && service.missing.is_some());
-        services.map(move |service| LostService {
-            connection,
-            application,
-            service,
-        })
+        let services = application.services.iter().filter(|service| service.of.is_none() && service.missing.is_some());
+        services.map(move |service| LostService { connection, application, service })
     });
     let restores = stream::iter(lost).map(async |lost| {
         let restored = lost.restore(&newer.unknown).await?;
@@ -109,16 +86,11 @@ pub(super) async fn restore_missing(
 impl LostService<'_> {
     /// Adopts the newest of the `unknown` backups, and lets the cluster choose. If that fails, tries each backup.
     async fn restore(&self, unknown: &[UnknownBackup]) -> CommandResult<Option<ServiceView>> {
-        let (connection, application, name) =
-            (self.connection, self.application, &self.service.name);
+        let (connection, application, name) = (self.connection, self.application, &self.service.name);
         let action = format!("restore `{name}` of `{}`", application.name);
-        let newest = unknown.iter().find(|backup| {
-            backup.is_backup_of(
-                application.workspace.as_str(),
-                application.name.as_str(),
-                name,
-            )
-        });
+        let newest = unknown
+            .iter()
+            .find(|backup| backup.is_backup_of(application.workspace.as_str(), application.name.as_str(), name));
         let adopted = match newest {
             Some(backup) => match self.adopt(backup, &action).await {
                 Err(error) if !is_unusable(&error) => return self.report(Err(error)),
@@ -126,20 +98,10 @@ impl LostService<'_> {
             },
             None => None,
         };
-        let numbers = adopted
-            .as_ref()
-            .unwrap_or(self.service)
-            .sources()
-            .filter_map(|copy| copy.backup);
+        let numbers = adopted.as_ref().unwrap_or(self.service).sources().filter_map(|copy| copy.backup);
         for backup in [None].into_iter().chain(numbers.map(Some)) {
-            let request = RestoreRequest {
-                backup,
-                ..RestoreRequest::default()
-            };
-            let target = RestoreTarget {
-                application,
-                service: name,
-            };
+            let request = RestoreRequest { backup, ..RestoreRequest::default() };
+            let target = RestoreTarget { application, service: name };
             let outcome = order_restore(connection, target, &request, &action).await;
             let is_unusable = outcome.as_ref().is_err_and(is_unusable);
             let restored = self.report(outcome)?;
@@ -156,29 +118,16 @@ impl LostService<'_> {
             service: self.service.name.clone(),
             object: backup.object.clone(),
         };
-        let accepted = self
-            .connection
-            .client
-            .change(&ADOPT, (), &request, Some(&idempotency_key()?))
-            .await;
+        let accepted = self.connection.client.change(&ADOPT, (), &request, Some(&idempotency_key()?)).await;
         let accepted = accepted.map_err(self.connection.failed(action))?;
-        follow_order(
-            self.connection,
-            ServiceRef::new(request.application, &request.service),
-            accepted,
-            action,
-        )
-        .await
+        follow_order(self.connection, ServiceRef::new(request.application, &request.service), accepted, action).await
     }
 
     /// Prints a failure, so that the next source can be tried. Only Ctrl-C ends the whole restore.
     fn report(&self, outcome: CommandResult<ServiceView>) -> CommandResult<Option<ServiceView>> {
         match outcome {
             Err(error) if error.code != code::INTERRUPTED => {
-                self.connection.inform(&format!(
-                    "notice: could not {}: {}",
-                    error.action, error.reason
-                ));
+                self.connection.inform(&format!("notice: could not {}: {}", error.action, error.reason));
                 Ok(None)
             }
             outcome => outcome.map(Some),

@@ -43,9 +43,7 @@ impl<'a> Address<'a> {
         let (key, rest) = [("url", "SERVICE_URL_"), ("hostname", "SERVICE_FQDN_")]
             .into_iter()
             .find_map(|(key, prefix)| Some((key, name.strip_prefix(prefix)?)))?;
-        let with_port = rest
-            .rsplit_once('_')
-            .and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
+        let with_port = rest.rsplit_once('_').and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
         let (host, port) = with_port.unwrap_or((rest, None));
         Some(Self { key, host, port })
     }
@@ -58,56 +56,31 @@ fn format_of(name: &str) -> Option<SecretFormat> {
 }
 
 /// Reads a compose file that may be one of Coolify's.
-pub(super) fn read(
-    text: &str,
-    source: &Source<'_>,
-    services: &mut [Service],
-    scope: &mut Scope,
-) -> Template {
-    let all = pattern!(r"\bSERVICE_[A-Z0-9]+_\w+")
-        .find_iter(text)
-        .map(|found| found.as_str());
+pub(super) fn read(text: &str, source: &Source<'_>, services: &mut [Service], scope: &mut Scope) -> Template {
+    let all = pattern!(r"\bSERVICE_[A-Z0-9]+_\w+").find_iter(text).map(|found| found.as_str());
     let magic: BTreeSet<&str> = all.collect();
     let is_declared = |service: &Service| {
         let mut variables = service.environment.iter();
-        variables.any(|(name, template)| {
-            Address::parse(name).is_some() && template.strip_prefix('$') == Some(name)
-        })
+        variables.any(|(name, template)| Address::parse(name).is_some() && template.strip_prefix('$') == Some(name))
     };
     let is_missing = |template: &String| {
-        scope
-            .fill(template)
-            .missing
-            .iter()
-            .any(|name| format_of(name).is_some() || Address::parse(name).is_some())
+        scope.fill(template).missing.iter().any(|name| format_of(name).is_some() || Address::parse(name).is_some())
     };
     let is_template = text.contains("# slogan:")
-        || services
-            .iter()
-            .any(|one| is_declared(one) || one.environment.values().any(is_missing));
+        || services.iter().any(|one| is_declared(one) || one.environment.values().any(is_missing));
     if !is_template {
         return Template::default();
     }
     let port = pattern!(r"(?m)^# *port: *(\d+)").captures(text);
-    let domains = domains(
-        services,
-        port.and_then(|found| found.get(1)?.as_str().parse().ok()),
-    );
+    let domains = domains(services, port.and_then(|found| found.get(1)?.as_str().parse().ok()));
     for name in &magic {
-        let service = name
-            .strip_prefix("SERVICE_NAME_")
-            .and_then(|name| named(services, name));
+        let service = name.strip_prefix("SERVICE_NAME_").and_then(|name| named(services, name));
         if let Some(format) = format_of(name) {
             scope.generated.insert((*name).to_owned(), format);
         } else if let Some(Address { key, host, .. }) = Address::parse(name) {
-            scope.shared.insert(
-                (*name).to_owned(),
-                address(owner(&domains, host), key, source),
-            );
+            scope.shared.insert((*name).to_owned(), address(owner(&domains, host), key, source));
         } else if let Some(service) = service {
-            scope
-                .shared
-                .insert((*name).to_owned(), service.name.clone());
+            scope.shared.insert((*name).to_owned(), service.name.clone());
         }
     }
     for service in services.iter_mut() {
@@ -125,10 +98,7 @@ pub(super) fn read(
             scope.shared.insert(name.to_owned(), scope.expand(default));
         }
     }
-    Template {
-        sites: Some(sites(&domains)).filter(|sites| !sites.is_empty()),
-        ..Template::default()
-    }
+    Template { sites: Some(sites(&domains)).filter(|sites| !sites.is_empty()), ..Template::default() }
 }
 
 /// The service that a part of a variable's name stands for.
@@ -148,25 +118,15 @@ fn domains(services: &[Service], default_port: Option<u16>) -> Vec<Domain> {
     };
     for service in services {
         for (name, template) in &service.environment {
-            let path = if template.starts_with('/') {
-                template
-            } else {
-                ""
-            };
+            let path = if template.starts_with('/') { template } else { "" };
             if !path.is_empty() || template.strip_prefix('$') == Some(name) {
                 domains.extend(Address::parse(name).map(|address| domain(service, &address, path)));
             }
         }
     }
     for service in services {
-        for name in service
-            .environment
-            .values()
-            .flat_map(|template| names(template))
-        {
-            if let Some(address) =
-                Address::parse(&name).filter(|one| owner(&domains, one.host).is_none())
-            {
+        for name in service.environment.values().flat_map(|template| names(template)) {
+            if let Some(address) = Address::parse(&name).filter(|one| owner(&domains, one.host).is_none()) {
                 let is_first = domains.is_empty();
                 let found = named(services, address.host).or_else(|| is_first.then_some(service));
                 domains.extend(found.map(|service| domain(service, &address, "")));
@@ -185,37 +145,24 @@ fn domains(services: &[Service], default_port: Option<u16>) -> Vec<Domain> {
 
 /// Adds the variables that Coolify passes on without an entry, and that scripts of the service read.
 fn add_implied(service: &mut Service, scope: &Scope) {
-    let contents = service
-        .items("volumes")
-        .filter_map(|(_, node)| node.get("content")?.text());
-    let commands = service
-        .commands()
-        .into_iter()
-        .map(|one| scope.fill(one).text);
+    let contents = service.items("volumes").filter_map(|(_, node)| node.get("content")?.text());
+    let commands = service.commands().into_iter().map(|one| scope.fill(one).text);
     let read: Vec<String> = commands
         .chain(contents.map(str::to_owned))
         .flat_map(|one| {
             let found = pattern!(r"\bSERVICE_\w+").find_iter(&one);
-            found
-                .map(|name| name.as_str().to_owned())
-                .collect::<Vec<_>>()
+            found.map(|name| name.as_str().to_owned()).collect::<Vec<_>>()
         })
         .collect();
     for name in read.into_iter().filter(|name| scope.is_set(name)) {
-        service
-            .environment
-            .entry(name.clone())
-            .or_insert_with(|| format!("${{{name}}}"));
+        service.environment.entry(name.clone()).or_insert_with(|| format!("${{{name}}}"));
     }
     for (name, template) in &mut service.environment {
         if Address::parse(name).is_some() && template.starts_with('/') {
             *template = format!("${{{name}}}{}", template.trim_end_matches('/'));
         }
         // These tokens are signed with another secret, so the user must make them.
-        for token in names(template)
-            .iter()
-            .filter(|name| name.starts_with("SERVICE_SUPABASE"))
-        {
+        for token in names(template).iter().filter(|name| name.starts_with("SERVICE_SUPABASE")) {
             *template = template.replace(&format!("${{{token}}}"), &required(token));
         }
     }

@@ -43,33 +43,21 @@ pub(super) fn read(
         })
     });
     let mut resolver = Resolver {
-        variables: get(&root, "variables")
-            .map(pairs)
-            .unwrap_or_default()
-            .into_iter()
-            .collect(),
+        variables: get(&root, "variables").map(pairs).unwrap_or_default().into_iter().collect(),
         resolved: BTreeMap::new(),
         domains: domains.collect(),
         source,
         scope,
     };
-    let env = config
-        .and_then(|config| get(config, "env"))
-        .map(pairs)
-        .unwrap_or_default();
+    let env = config.and_then(|config| get(config, "env")).map(pairs).unwrap_or_default();
     if env.len().max(resolver.variables.len()) > VARIABLES_MAX {
-        return Err(Unknown(format!(
-            "{FILE}:1: there are more than {VARIABLES_MAX} variables"
-        )));
+        return Err(Unknown(format!("{FILE}:1: there are more than {VARIABLES_MAX} variables")));
     }
     let mut files = BTreeMap::new();
     for mount in list("mounts") {
         let [path, content] = ["filePath", "content"].map(|key| get(mount, key).and_then(scalar));
         if let Some((path, content)) = path.zip(content) {
-            let path = format!(
-                "../files/{}",
-                path.trim_start_matches("./").trim_start_matches('/')
-            );
+            let path = format!("../files/{}", path.trim_start_matches("./").trim_start_matches('/'));
             files.insert(path, resolver.resolve(&content, "FILE", &escape));
         }
     }
@@ -80,11 +68,7 @@ pub(super) fn read(
     for service in services {
         add_env_file(service, &env, scope);
     }
-    Ok(Template {
-        sites: Some(sites),
-        files,
-        has_env_file: true,
-    })
+    Ok(Template { sites: Some(sites), files, has_env_file: true })
 }
 
 /// Gives the template's variables to a service that reads `.env`.
@@ -116,18 +100,11 @@ impl Resolver<'_> {
     /// Adds a line of `.env`, in which Compose removes quotation marks and comments, and replaces earlier variables.
     fn add_variable(&mut self, name: &str, value: &str) {
         let value = value.trim();
-        let quoted = |quote| {
-            value
-                .strip_prefix(quote)?
-                .rsplit_once(quote)
-                .map(|(inner, _)| inner)
-        };
+        let quoted = |quote| value.strip_prefix(quote)?.rsplit_once(quote).map(|(inner, _)| inner);
         let template = match (quoted('\''), quoted('"')) {
             (Some(inner), _) => self.resolve(inner, name, &escape),
             (None, inner) => {
-                let inner = inner
-                    .or_else(|| value.split(" #").next())
-                    .unwrap_or_default();
+                let inner = inner.or_else(|| value.split(" #").next()).unwrap_or_default();
                 let mut earlier = Scope::default();
                 earlier.shared.clone_from(&self.scope.shared);
                 self.resolve(inner.trim_end(), name, &|text| earlier.expand(text))
@@ -143,18 +120,16 @@ impl Resolver<'_> {
             let (Some(whole), Some(name)) = (found.get(0), found.get(1)) else {
                 continue;
             };
-            let Some(value) = self
-                .value(name.as_str(), owner)
-                .filter(|_| result.len() < VALUE_MAX_BYTES)
-            else {
+            let Some(value) = self.value(name.as_str(), owner).filter(|_| result.len() < VALUE_MAX_BYTES) else {
                 continue;
             };
             let scheme = whole.as_str().split('$').next().unwrap_or_default();
             result.push_str(&literal(text.get(end..whole.start()).unwrap_or_default()));
             // The cluster knows the scheme and the port of its addresses.
-            match value.strip_suffix(".hostname}}").filter(|start| {
-                !scheme.is_empty() && start.matches('$').count() == 1 && start.starts_with('$')
-            }) {
+            match value
+                .strip_suffix(".hostname}}")
+                .filter(|start| !scheme.is_empty() && start.matches('$').count() == 1 && start.starts_with('$'))
+            {
                 Some(start) => result.extend([start, ".url}}"]),
                 None => result.extend([scheme, &value]),
             }
@@ -199,16 +174,10 @@ impl Resolver<'_> {
             "jwt" | "randomPort" | "timestamp" | "timestamps" | "timestampms" => None,
             _ => return None,
         };
-        let base = owner_name
-            .to_ascii_uppercase()
-            .replace(|one: char| !one.is_ascii_alphanumeric(), "_");
-        let mut names = std::iter::successors(Some(format!("TEMPLATE_{base}")), |name| {
-            Some(format!("{name}_"))
-        });
+        let base = owner_name.to_ascii_uppercase().replace(|one: char| !one.is_ascii_alphanumeric(), "_");
+        let mut names = std::iter::successors(Some(format!("TEMPLATE_{base}")), |name| Some(format!("{name}_")));
         let setting = names.find(|name| !self.scope.generated.contains_key(name))?;
-        self.scope
-            .generated
-            .extend(format.map(|format| (setting.clone(), format)));
+        self.scope.generated.extend(format.map(|format| (setting.clone(), format)));
         Some(required(&setting))
     }
 }
@@ -221,18 +190,15 @@ fn scalar(value: &DeValue<'_>) -> Option<String> {
     let number = || value.as_integer().map(|one| one.as_str().to_owned());
     let float = || value.as_float().map(|one| one.as_str().to_owned());
     let text = value.as_str().map(str::to_owned);
-    text.or_else(number)
-        .or_else(float)
-        .or_else(|| Some(value.as_bool()?.to_string()))
+    text.or_else(number).or_else(float).or_else(|| Some(value.as_bool()?.to_string()))
 }
 
 /// The entries of a table in the order of the file, or those of a list of `NAME=value`.
 fn pairs(value: &DeValue<'_>) -> Vec<(String, String)> {
     let mut entries: Vec<_> = value.as_table().into_iter().flatten().collect();
     entries.sort_by_key(|(name, _)| name.span().start);
-    let entries = entries
-        .into_iter()
-        .filter_map(|(name, value)| Some((name.get_ref().to_string(), scalar(value.get_ref())?)));
+    let entries =
+        entries.into_iter().filter_map(|(name, value)| Some((name.get_ref().to_string(), scalar(value.get_ref())?)));
     let lines = value.as_array().into_iter().flatten().filter_map(|line| {
         let (name, value) = line.get_ref().as_str()?.split_once('=')?;
         (!name.starts_with('#')).then(|| (name.trim().to_owned(), value.to_owned()))

@@ -5,9 +5,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use common::application::image::dockerfile::{
-    HereDocument, Instruction, QUOTES, parse, split_word, template, words,
-};
+use common::application::image::dockerfile::{HereDocument, Instruction, QUOTES, parse, split_word, template, words};
 use common::application::image::interpolation::interpolate;
 use common::digest::Digest;
 
@@ -17,23 +15,14 @@ use crate::builds::build::dockerfile::{Refusal, SCRIPT, Variables};
 const CONTEXT: &str = "pm-here-documents";
 
 /// Flags that only tune Docker's cache or its health checks, or that name the network which builds have anyway.
-const DROPPED_FLAGS: [&str; 4] = [
-    "--link",
-    "--start-interval",
-    "--network=default",
-    "--network=host",
-];
+const DROPPED_FLAGS: [&str; 4] = ["--link", "--start-interval", "--network=default", "--network=host"];
 
 /// The advice for an instruction that this node cannot build.
-const ALTERNATIVES: &str = "do without it, let the node fetch BuildKit, or build the image elsewhere and deploy it from a registry";
+const ALTERNATIVES: &str =
+    "do without it, let the node fetch BuildKit, or build the image elsewhere and deploy it from a registry";
 
 /// Flags that cannot be rewritten, and the minor version of buildah that first supports each.
-const NEWER_FLAGS: [(&str, u32); 4] = [
-    ("--network", 30),
-    ("--checksum", 33),
-    ("--exclude", 38),
-    ("--parents", 40),
-];
+const NEWER_FLAGS: [(&str, u32); 4] = [("--network", 30), ("--checksum", 33), ("--exclude", 38), ("--parents", 40)];
 
 /// The same for `RUN --mount=type=secret,env=NAME`.
 const SECRET_VARIABLES_VERSION: u32 = 44;
@@ -119,15 +108,8 @@ pub(super) fn rewrite(file: &str, inputs: &BuildInputs) -> Result<Rewritten, Ref
         stage: Stage::default(),
         expanded_bytes: 0,
     };
-    let (architecture, platform) = (
-        &inputs.architecture,
-        format!("linux/{}", inputs.architecture),
-    );
-    for (name, value) in [
-        ("OS", "linux"),
-        ("ARCH", architecture),
-        ("PLATFORM", &platform),
-    ] {
+    let (architecture, platform) = (&inputs.architecture, format!("linux/{}", inputs.architecture));
+    for (name, value) in [("OS", "linux"), ("ARCH", architecture), ("PLATFORM", &platform)] {
         let pairs = ["TARGET", "BUILD"].map(|side| (format!("{side}{name}"), value.to_owned()));
         rewriter.stage.variables.extend(pairs);
     }
@@ -142,9 +124,7 @@ pub(super) fn rewrite(file: &str, inputs: &BuildInputs) -> Result<Rewritten, Ref
         if let Some(refusal) = stage.refusal {
             return Err(refusal);
         }
-        output
-            .needed_images
-            .extend(stage.unknown_image.filter(|_| stage.needs_image));
+        output.needed_images.extend(stage.unknown_image.filter(|_| stage.needs_image));
         needed.extend(stage.uses);
     }
     Ok(output)
@@ -152,11 +132,7 @@ pub(super) fn rewrite(file: &str, inputs: &BuildInputs) -> Result<Rewritten, Ref
 
 impl Rewriter<'_> {
     fn add(&mut self, instruction: &Instruction) -> Result<(), Refusal> {
-        let (name, arguments, line) = (
-            instruction.name.as_str(),
-            &instruction.arguments,
-            instruction.line,
-        );
+        let (name, arguments, line) = (instruction.name.as_str(), &instruction.arguments, instruction.line);
         let refusal = |reason| Refusal { line, reason };
         if let Some(open) = instruction.documents.iter().find(|one| one.text.is_none()) {
             let reason = format!("the here-document has no closing line `{}`", open.delimiter);
@@ -177,9 +153,7 @@ impl Rewriter<'_> {
             "WORKDIR" => {
                 let path = self.expand(&template(arguments, QUOTES));
                 if let Some(path) = self.absolute(&path) {
-                    self.stage
-                        .variables
-                        .insert(WORKING_DIRECTORY.to_owned(), path);
+                    self.stage.variables.insert(WORKING_DIRECTORY.to_owned(), path);
                 }
             }
             _ => {}
@@ -192,22 +166,15 @@ impl Rewriter<'_> {
             _ => self.copy(instruction, &flags),
         };
         self.output.text.push_str(&instruction.comments);
-        if resolved.is_none()
-            && instruction.documents.is_empty()
-            && words(&flags).eq(&instruction.flags)
-        {
+        if resolved.is_none() && instruction.documents.is_empty() && words(&flags).eq(&instruction.flags) {
             self.output.text.push_str(&instruction.original);
         } else {
-            let lines = lines
-                .iter()
-                .flat_map(|line| [instruction.prefix, line, "\n"]);
+            let lines = lines.iter().flat_map(|line| [instruction.prefix, line, "\n"]);
             self.output.text.extend(lines);
         }
         if self.expanded_bytes > EXPANDED_MAX_BYTES {
             let limit = common::size::ByteSize(EXPANDED_MAX_BYTES as u64);
-            return Err(refusal(format!(
-                "the variables expand to more than {limit}"
-            )));
+            return Err(refusal(format!("the variables expand to more than {limit}")));
         }
         Ok(())
     }
@@ -216,52 +183,29 @@ impl Rewriter<'_> {
     fn refuse_wrong_results(&mut self, instruction: &Instruction) {
         let (stage, name) = (&mut self.stage, instruction.name.as_str());
         // We expand the here-documents of COPY ourselves.
-        let scripts = if name == "RUN" {
-            &instruction.documents[..]
-        } else {
-            &[]
-        };
-        let documents = scripts
-            .iter()
-            .filter_map(|document| document.text.as_deref());
-        let text = documents.fold(instruction.arguments.clone(), |text, document| {
-            text + "\n" + document
-        });
+        let scripts = if name == "RUN" { &instruction.documents[..] } else { &[] };
+        let documents = scripts.iter().filter_map(|document| document.text.as_deref());
+        let text = documents.fold(instruction.arguments.clone(), |text, document| text + "\n" + document);
         let mut paths = text
             .split(|sign: char| sign.is_whitespace() || "[]\"',;>".contains(sign))
             .filter(|word| word.starts_with('/'));
         let mut variables = text.split('$').skip(1).filter_map(|rest| {
-            rest.trim_start_matches('{')
-                .split(|sign: char| !sign.is_alphanumeric() && sign != '_')
-                .next()
+            rest.trim_start_matches('{').split(|sign: char| !sign.is_alphanumeric() && sign != '_').next()
         });
         let is_writable = |flag: &String| {
-            !flag.contains("type=cache")
-                && flag
-                    .split([',', '='])
-                    .any(|word| ["rw", "readwrite"].contains(&word))
+            !flag.contains("type=cache") && flag.split([',', '=']).any(|word| ["rw", "readwrite"].contains(&word))
         };
         let fault = match name {
             "VOLUME" => return stage.volumes.extend(paths.map(str::to_owned)),
             "FROM" | "CMD" | "ENTRYPOINT" | "HEALTHCHECK" => return,
             "RUN"
                 if self.inputs.version < VOLUME_CHANGES_VERSION
-                    && paths.any(|path| {
-                        stage
-                            .volumes
-                            .iter()
-                            .any(|volume| Path::new(path).starts_with(volume))
-                    }) =>
+                    && paths.any(|path| stage.volumes.iter().any(|volume| Path::new(path).starts_with(volume))) =>
             {
                 "drops changes to a directory after its VOLUME: move VOLUME to the end"
             }
-            "RUN" if instruction.flags.iter().any(is_writable) => {
-                "lets a writable mount change its source: use COPY"
-            }
-            _ if variables.any(|name| {
-                stage.lost_arguments.contains(name) && stage.variables.contains_key(name)
-            }) =>
-            {
+            "RUN" if instruction.flags.iter().any(is_writable) => "lets a writable mount change its source: use COPY",
+            _ if variables.any(|name| stage.lost_arguments.contains(name) && stage.variables.contains_key(name)) => {
                 "forgets the ARG of a parent stage: repeat it in this stage"
             }
             _ => return,
@@ -276,9 +220,7 @@ impl Rewriter<'_> {
     fn refuse_on_oldest(&mut self, line: usize, feature: &str) {
         let installed = self.inputs.version;
         if installed <= OLDEST_VERSION {
-            let reason = format!(
-                "buildah 1.{installed} on this node does not support {feature}: {ALTERNATIVES}"
-            );
+            let reason = format!("buildah 1.{installed} on this node does not support {feature}: {ALTERNATIVES}");
             self.refuse(line, reason);
         }
     }
@@ -289,9 +231,7 @@ impl Rewriter<'_> {
         if directory.is_none() && self.stage.unknown_image.is_some() && !path.starts_with('/') {
             return None;
         }
-        let path = Path::new("/")
-            .join(directory.map_or("", String::as_str))
-            .join(path);
+        let path = Path::new("/").join(directory.map_or("", String::as_str)).join(path);
         self.expanded_bytes += path.as_os_str().len();
         Some(path.components().collect::<PathBuf>().display().to_string())
     }
@@ -299,19 +239,15 @@ impl Rewriter<'_> {
     /// The options of a `--mount`. Buildah wants an absolute target, and hangs on locks, which its single step at a time
     /// does not need.
     fn mount(&mut self, options: &str) -> String {
-        let options = options
-            .split(',')
-            .map(|option| match option.split_once('=') {
-                Some(("sharing", _)) => "sharing=shared".to_owned(),
-                Some((key @ ("target" | "dst" | "destination"), path))
-                    if !path.starts_with(['/', '$', '"', '\'']) =>
-                {
-                    let absolute = self.absolute(path);
-                    self.stage.needs_image |= absolute.is_none() || self.stage.has_missed;
-                    format!("{key}={}", absolute.as_deref().unwrap_or(path))
-                }
-                _ => option.to_owned(),
-            });
+        let options = options.split(',').map(|option| match option.split_once('=') {
+            Some(("sharing", _)) => "sharing=shared".to_owned(),
+            Some((key @ ("target" | "dst" | "destination"), path)) if !path.starts_with(['/', '$', '"', '\'']) => {
+                let absolute = self.absolute(path);
+                self.stage.needs_image |= absolute.is_none() || self.stage.has_missed;
+                format!("{key}={}", absolute.as_deref().unwrap_or(path))
+            }
+            _ => option.to_owned(),
+        });
         options.collect::<Vec<_>>().join(",")
     }
 
@@ -322,9 +258,7 @@ impl Rewriter<'_> {
         let written = words.next().unwrap_or_default();
         let (base, mut resolved) = (self.with_global_arguments(written), None);
         if let Some(&index) = self.indexes.get(&base.to_lowercase()) {
-            resolved = written
-                .contains('$')
-                .then(|| arguments.replacen(written, &base, 1));
+            resolved = written.contains('$').then(|| arguments.replacen(written, &base, 1));
             let parent = &self.earlier[index];
             self.stage = Stage {
                 variables: parent.variables.clone(),
@@ -341,18 +275,10 @@ impl Rewriter<'_> {
         } else if base != "scratch" {
             self.stage.unknown_image = Some(base);
         }
-        let sizes = self
-            .stage
-            .variables
-            .iter()
-            .map(|(name, value)| name.len() + value.len() + VARIABLE_BYTES);
+        let sizes = self.stage.variables.iter().map(|(name, value)| name.len() + value.len() + VARIABLE_BYTES);
         self.expanded_bytes += sizes.sum::<usize>();
         let index = self.earlier.len();
-        let names = words
-            .nth(1)
-            .map(str::to_lowercase)
-            .into_iter()
-            .chain([(index - 1).to_string()]);
+        let names = words.nth(1).map(str::to_lowercase).into_iter().chain([(index - 1).to_string()]);
         self.indexes.extend(names.map(|name| (name, index)));
         resolved
     }
@@ -372,9 +298,7 @@ impl Rewriter<'_> {
         let pairs = if instruction == "ENV" && !first.contains('=') {
             vec![(first, Some(rest))]
         } else {
-            let split = |word| {
-                str::split_once(word, '=').map_or((word, None), |(name, value)| (name, Some(value)))
-            };
+            let split = |word| str::split_once(word, '=').map_or((word, None), |(name, value)| (name, Some(value)));
             words(arguments).map(split).collect()
         };
         // All values see the variables as they were before the instruction.
@@ -382,18 +306,9 @@ impl Rewriter<'_> {
         for (name, written) in pairs {
             self.stage.lost_arguments.remove(name);
             self.stage.arguments.remove(name);
-            self.stage
-                .arguments
-                .extend((instruction == "ARG").then(|| name.to_owned()));
-            let given = self
-                .inputs
-                .arguments
-                .get(name)
-                .filter(|_| instruction == "ARG");
-            let global = self
-                .earlier
-                .first()
-                .and_then(|first| first.variables.get(name));
+            self.stage.arguments.extend((instruction == "ARG").then(|| name.to_owned()));
+            let given = self.inputs.arguments.get(name).filter(|_| instruction == "ARG");
+            let global = self.earlier.first().and_then(|first| first.variables.get(name));
             let global = global.filter(|_| written.is_none());
             let value = match (given.or(global), written) {
                 (Some(value), _) => {
@@ -440,25 +355,15 @@ impl Rewriter<'_> {
                 self.refuse_on_oldest(instruction.line, &format!("`{flag}`"));
             }
             if name == "--chmod" && value.contains(['+', '-', '=']) && !value.contains('$') {
-                self.refuse(
-                    instruction.line,
-                    format!("buildah lacks `{flag}`: use a number such as 755"),
-                );
+                self.refuse(instruction.line, format!("buildah lacks `{flag}`: use a number such as 755"));
             }
             let option = |key| value.split(',').find_map(|option| option.strip_prefix(key));
-            if let Some(stage) = (name == "--from")
-                .then_some(value)
-                .or_else(|| option("from="))
-            {
+            if let Some(stage) = (name == "--from").then_some(value).or_else(|| option("from=")) {
                 let stage = self.with_global_arguments(stage).to_lowercase();
                 self.stage.uses.extend(self.indexes.get(&stage));
             }
-            let secret =
-                option("env=").map(|_| ("--mount=type=secret,env=…", SECRET_VARIABLES_VERSION));
-            let newer = NEWER_FLAGS
-                .into_iter()
-                .find(|(newer, _)| *newer == name)
-                .or(secret);
+            let secret = option("env=").map(|_| ("--mount=type=secret,env=…", SECRET_VARIABLES_VERSION));
+            let newer = NEWER_FLAGS.into_iter().find(|(newer, _)| *newer == name).or(secret);
             let installed = self.inputs.version;
             if let Some((flag, needed)) = newer.filter(|(_, needed)| *needed > installed) {
                 let reason = format!(
@@ -484,24 +389,13 @@ impl Rewriter<'_> {
                     );
                 }
             }
-            documents => script.extend(documents.iter().flat_map(|one| {
-                [
-                    "\n",
-                    one.text.as_deref().unwrap_or_default(),
-                    &one.delimiter,
-                ]
-            })),
+            documents => script.extend(
+                documents.iter().flat_map(|one| ["\n", one.text.as_deref().unwrap_or_default(), &one.delimiter]),
+            ),
         }
         // Newer versions of buildah would take `<<` for another here-document.
-        let escapes = [
-            ("\\", r"\\"),
-            ("\n", r"\n"),
-            ("'", r"'\''"),
-            ("<<", r"\0074\0074"),
-        ];
-        let escaped = escapes
-            .iter()
-            .fold(script, |text, (from, to)| text.replace(from, to));
+        let escapes = [("\\", r"\\"), ("\n", r"\n"), ("'", r"'\''"), ("<<", r"\0074\0074")];
+        let escaped = escapes.iter().fold(script, |text, (from, to)| text.replace(from, to));
         format!("eval \"$(printf %b '{escaped}')\"")
     }
 
@@ -512,26 +406,16 @@ impl Rewriter<'_> {
         sources.retain(|word| !word.starts_with("<<"));
         let mut lines = Vec::new();
         if !sources.is_empty() {
-            lines.push(format!(
-                "{}{flags} {} {destination}",
-                instruction.name,
-                sources.join(" ")
-            ));
+            lines.push(format!("{}{flags} {} {destination}", instruction.name, sources.join(" ")));
         }
         // A later `--chown` wins.
         let mut own_flags = vec!["--chown=0:0"];
-        own_flags.extend(
-            words(flags)
-                .filter(|flag| flag.starts_with("--chown=") || flag.starts_with("--chmod=")),
-        );
+        own_flags.extend(words(flags).filter(|flag| flag.starts_with("--chown=") || flag.starts_with("--chmod=")));
         for document in &instruction.documents {
             let is_odd = |one: char| !one.is_alphanumeric() && !"._-+@".contains(one);
             let text = self.content(document, instruction.line);
             let path = self.store(&document.delimiter.replace(is_odd, "_"), text);
-            lines.push(format!(
-                "COPY --from={CONTEXT} {} {path} {destination}",
-                own_flags.join(" ")
-            ));
+            lines.push(format!("COPY --from={CONTEXT} {} {path} {destination}", own_flags.join(" ")));
         }
         lines
     }
@@ -545,28 +429,16 @@ impl Rewriter<'_> {
         let template = template(text, &[]);
         let has_references = template.replace("$$", "").contains('$');
         if has_pattern(&template) || has_references && self.stage.has_pattern {
-            let reason = "a here-document of COPY cannot use patterns such as `${NAME%suffix}`: write the file with RUN";
+            let reason =
+                "a here-document of COPY cannot use patterns such as `${NAME%suffix}`: write the file with RUN";
             self.refuse(line, reason.to_owned());
         }
-        let content = template
-            .split_inclusive('\n')
-            .map(|line| self.expand(line))
-            .collect();
+        let content = template.split_inclusive('\n').map(|line| self.expand(line)).collect();
         self.stage.needs_image |= self.stage.has_missed && has_references;
-        let is_set = |name: &str| {
-            self.stage
-                .variables
-                .get(name)
-                .map(|value| value.chars().take(1).collect())
-        };
-        let mut missing = template
-            .lines()
-            .flat_map(|line| interpolate(line, &is_set).required);
+        let is_set = |name: &str| self.stage.variables.get(name).map(|value| value.chars().take(1).collect());
+        let mut missing = template.lines().flat_map(|line| interpolate(line, &is_set).required);
         if self.stage.unknown_image.is_none() && missing.next().is_some() {
-            self.refuse(
-                line,
-                "the here-document requires a variable that is not set".to_owned(),
-            );
+            self.refuse(line, "the here-document requires a variable that is not set".to_owned());
         }
         content
     }
@@ -583,8 +455,5 @@ fn has_pattern(template: &str) -> bool {
     let is_name = |one: char| one.is_ascii_alphanumeric() || one == '_';
     let references = template.replace("$$", "");
     let mut modifiers = references.split("${").skip(1);
-    modifiers.any(|rest| {
-        rest.trim_start_matches(is_name)
-            .starts_with(['#', '%', '/'])
-    })
+    modifiers.any(|rest| rest.trim_start_matches(is_name).starts_with(['#', '%', '/']))
 }

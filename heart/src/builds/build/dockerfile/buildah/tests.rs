@@ -6,11 +6,7 @@ use super::rewrite::Rewritten;
 use super::*;
 
 fn inputs() -> BuildInputs {
-    BuildInputs {
-        version: 28,
-        architecture: "amd64".to_owned(),
-        ..BuildInputs::default()
-    }
+    BuildInputs { version: 28, architecture: "amd64".to_owned(), ..BuildInputs::default() }
 }
 
 fn rewritten(instructions: &str) -> Rewritten {
@@ -36,16 +32,10 @@ fn a_file_without_new_syntax_stays_as_it_is() {
 #[test]
 fn here_documents_of_run_print_what_they_do_in_docker() {
     for (instruction, expected) in [
-        (
-            "RUN <<EOF\nA='é\\n%s'\n# FROM x\n\nprintf %s \"$A\" \\\n  b\nEOF",
-            "é\\n%sb",
-        ),
+        ("RUN <<EOF\nA='é\\n%s'\n# FROM x\n\nprintf %s \"$A\" \\\n  b\nEOF", "é\\n%sb"),
         ("RUN <<EOF\r\necho a\r\necho b\r\nEOF\r\n", "a\nb\n"),
         ("run <<EOT sh\necho $((1 + 1))\nEOT\n", "2\n"),
-        (
-            "RUN cat <<-'A' && \\\n cat << B\n\t$1 \\$\n\tA\n\t${X:-x}\nB\n",
-            "$1 \\$\n\tx\n",
-        ),
+        ("RUN cat <<-'A' && \\\n cat << B\n\t$1 \\$\n\tA\n\t${X:-x}\nB\n", "$1 \\$\n\tx\n"),
         ("RUN cat 3<<\"the end\" <&3\n`a`\nthe end\n", "`a`\n"),
         ("RUN <<A\ncat <<B\ninner\nB\nA\n", "inner\n"),
     ] {
@@ -54,44 +44,30 @@ fn here_documents_of_run_print_what_they_do_in_docker() {
         let command = text.strip_prefix("FROM scratch\nRUN ").unwrap();
         let output = Command::new("sh").args(["-c", command]).output().unwrap();
         assert_eq!(command.lines().count(), 1, "{command}");
-        assert_eq!(
-            String::from_utf8(output.stdout).unwrap(),
-            expected,
-            "{command}"
-        );
+        assert_eq!(String::from_utf8(output.stdout).unwrap(), expected, "{command}");
     }
 }
 
 #[test]
 fn a_changed_script_changes_its_instruction() {
     let [first, second] = [1, 2].map(|number| {
-        rewritten(&format!(
-            "RUN --mount=type=cache,target=/a <<-EOF\n\t#!/bin/python\n\tprint({number})\n\tEOF\n"
-        ))
+        rewritten(&format!("RUN --mount=type=cache,target=/a <<-EOF\n\t#!/bin/python\n\tprint({number})\n\tEOF\n"))
     });
 
     assert_eq!(contents(&first), ["#!/bin/python\nprint(1)\n"]);
-    assert!(
-        first
-            .text
-            .contains("RUN --mount=type=cache,target=/a --mount=type=bind,")
-    );
+    assert!(first.text.contains("RUN --mount=type=cache,target=/a --mount=type=bind,"));
     assert_ne!(first.text, second.text);
 }
 
 #[test]
 fn copy_gets_one_instruction_per_here_document_and_loses_link() {
-    let result = rewritten(
-        "COPY --link=true a /\nADD --link --chown=5 b <<c.txt <<'../d' $D/\n1\nc.txt\n2\n../d\n",
-    );
+    let result = rewritten("COPY --link=true a /\nADD --link --chown=5 b <<c.txt <<'../d' $D/\n1\nc.txt\n2\n../d\n");
 
     let [one, two] = ["1\n", "2\n"].map(|text| common::digest::Digest::of(text.as_bytes()));
     let copy = "COPY --from=pm-here-documents --chown=0:0 --chown=5";
     assert_eq!(
         result.text,
-        format!(
-            "FROM scratch\nCOPY a /\nADD --chown=5 b $D/\n{copy} {one}/c.txt $D/\n{copy} {two}/.._d $D/\n"
-        )
+        format!("FROM scratch\nCOPY a /\nADD --chown=5 b $D/\n{copy} {one}/c.txt $D/\n{copy} {two}/.._d $D/\n")
     );
 }
 
@@ -102,21 +78,13 @@ fn copy_expands_variables_unless_the_delimiter_is_quoted() {
                 COPY <<EOF /a\n\"$A\" '$B' [$C$HIDDEN] $OLD $GIVEN ${NONE:-$TARGETARCH} \\$uri\\\\\nEOF\n\
                 COPY <<\"EOF\" /b\n$A \\$\nEOF\n";
     let mut inputs = inputs();
-    inputs
-        .arguments
-        .insert("GIVEN".to_owned(), "given".to_owned());
+    inputs.arguments.insert("GIVEN".to_owned(), "given".to_owned());
 
     let result = rewrite(file, &inputs).unwrap();
 
     let mut found = contents(&result);
     found.sort_unstable();
-    assert_eq!(
-        found,
-        [
-            "\"gs\" '$A b' [] two words given amd64 $uri\\\n",
-            "$A \\$\n"
-        ]
-    );
+    assert_eq!(found, ["\"gs\" '$A b' [] two words given amd64 $uri\\\n", "$A \\$\n"]);
 }
 
 #[test]
@@ -131,10 +99,7 @@ fn a_base_image_is_only_needed_for_variables_that_the_file_does_not_set() {
 
     let variables = Variables::from([("PATH".to_owned(), "/bin".to_owned())]);
     inputs.images.insert("node:22".to_owned(), variables);
-    assert_eq!(
-        contents(&rewrite(inherited, &inputs).unwrap()),
-        ["/app:/bin\n"]
-    );
+    assert_eq!(contents(&rewrite(inherited, &inputs).unwrap()), ["/app:/bin\n"]);
 }
 
 #[test]
@@ -145,18 +110,9 @@ fn refusals_name_the_line_and_the_reason() {
             "FROM a\nRUN <<A\nA\n\nCOPY \\\n --parents a /\n",
             "5: `COPY --parents` needs buildah 1.40, but this node has 1.28",
         ),
-        (
-            "FROM a\nRUN --mount=type=secret,id=A,env=A b\n",
-            "needs buildah 1.44",
-        ),
-        (
-            "FROM a\nRUN <<EOF\n EOF\n",
-            "2: the here-document has no closing line `EOF`",
-        ),
-        (
-            "FROM a\nCOPY <<A /a\n${B%.*}\nA\n",
-            "2: a here-document of COPY cannot use patterns",
-        ),
+        ("FROM a\nRUN --mount=type=secret,id=A,env=A b\n", "needs buildah 1.44"),
+        ("FROM a\nRUN <<EOF\n EOF\n", "2: the here-document has no closing line `EOF`"),
+        ("FROM a\nCOPY <<A /a\n${B%.*}\nA\n", "2: a here-document of COPY cannot use patterns"),
         (&bomb, "expand to more than 16 MiB"),
     ] {
         assert!(refusal(file).contains(expected), "{}", refusal(file));
@@ -165,16 +121,9 @@ fn refusals_name_the_line_and_the_reason() {
 
 #[test]
 fn a_flag_is_accepted_with_a_newer_buildah_or_in_an_unused_stage() {
-    let file =
-        "FROM a AS Tools\nCOPY --parents a /\nFROM a AS plain\nFROM a\nCOPY --from=tools /a /a\n";
-    let newer = BuildInputs {
-        version: 40,
-        ..inputs()
-    };
-    let plain = BuildInputs {
-        target: "plain".to_owned(),
-        ..inputs()
-    };
+    let file = "FROM a AS Tools\nCOPY --parents a /\nFROM a AS plain\nFROM a\nCOPY --from=tools /a /a\n";
+    let newer = BuildInputs { version: 40, ..inputs() };
+    let plain = BuildInputs { target: "plain".to_owned(), ..inputs() };
 
     assert!(refusal(file).starts_with("2: "));
     assert_eq!(rewrite(file, &newer).unwrap().text, file);
@@ -198,8 +147,7 @@ fn mounts_get_absolute_targets_and_flags_that_buildah_knows() {
     )
     .text;
 
-    let expected =
-        "RUN --mount=target=/a/b --mount=type=cache,dst=/a/b/c,sharing=shared x\nRUN y\nCOPY a /b";
+    let expected = "RUN --mount=target=/a/b --mount=type=cache,dst=/a/b/c,sharing=shared x\nRUN y\nCOPY a /b";
     assert!(text.trim_end().ends_with(expected), "{text}");
 }
 
@@ -225,10 +173,7 @@ fn instructions_that_would_fail_later_or_change_silently_are_refused() {
     ] {
         let refusal = refusal(&format!("FROM scratch\n{instruction}\n"));
 
-        assert!(
-            refusal.starts_with("2: ") && refusal.contains(reason),
-            "{refusal}"
-        );
+        assert!(refusal.starts_with("2: ") && refusal.contains(reason), "{refusal}");
     }
 }
 
@@ -236,21 +181,11 @@ fn instructions_that_would_fail_later_or_change_silently_are_refused() {
 #[test]
 fn result_that_would_differ_from_docker_is_refused_until_its_advice_is_followed() {
     for (wrong, corrected) in [
-        (
-            "\nVOLUME [\"/data\"]\nRUN chown 1 /data/a",
-            "RUN chown 1 /data/a\nVOLUME /data\nRUN ls /database",
-        ),
-        (
-            "ARG A=1\nFROM base\nRUN echo ${A}",
-            "ARG A=1\nFROM base\nARG A=1\nRUN echo ${A}",
-        ),
-        (
-            "\n\nRUN --mount=target=/a,rw make",
-            "RUN --mount=type=cache,target=/a,rw make",
-        ),
+        ("\nVOLUME [\"/data\"]\nRUN chown 1 /data/a", "RUN chown 1 /data/a\nVOLUME /data\nRUN ls /database"),
+        ("ARG A=1\nFROM base\nRUN echo ${A}", "ARG A=1\nFROM base\nARG A=1\nRUN echo ${A}"),
+        ("\n\nRUN --mount=target=/a,rw make", "RUN --mount=type=cache,target=/a,rw make"),
     ] {
-        let [wrong, corrected] =
-            [wrong, corrected].map(|lines| format!("FROM scratch AS base\n{lines}\n"));
+        let [wrong, corrected] = [wrong, corrected].map(|lines| format!("FROM scratch AS base\n{lines}\n"));
 
         assert!(refusal(&wrong).starts_with("4: buildah"), "{wrong}");
         assert_eq!(rewrite(&corrected, &inputs()).unwrap().text, corrected);

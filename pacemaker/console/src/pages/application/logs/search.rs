@@ -61,18 +61,11 @@ fn search_of(filter: &Filter) -> LogSearch {
 }
 
 /// The newest lines that match, or those around a linked line or a request.
-pub(super) async fn find(
-    visitor: &Visitor,
-    id: ApplicationId,
-    filter: &Filter,
-) -> PageResult<FoundLines> {
+pub(super) async fn find(visitor: &Visitor, id: ApplicationId, filter: &Filter) -> PageResult<FoundLines> {
     let mut found = FoundLines::default();
     let mut search = search_of(filter);
     if let Some(request) = request_id(filter) {
-        let around = LogSearch {
-            request: Some(request.to_owned()),
-            ..LogSearch::default()
-        };
+        let around = LogSearch { request: Some(request.to_owned()), ..LogSearch::default() };
         match found.add(visitor, id, &around).await {
             // The typed text only looked like the ID of a request.
             Err(refusal) if refusal.is_missing() && filter.request.is_empty() => {}
@@ -80,11 +73,7 @@ pub(super) async fn find(
         }
     }
     if let Some(at) = time(&filter.at) {
-        let before = LogSearch {
-            until: Some(at),
-            tail: Some(LINES_BEFORE),
-            ..search.clone()
-        };
+        let before = LogSearch { until: Some(at), tail: Some(LINES_BEFORE), ..search.clone() };
         found.add(visitor, id, &before).await?;
         found.warnings.clear();
         search.since = Some(at);
@@ -97,12 +86,7 @@ pub(super) async fn find(
 
 impl FoundLines {
     /// Adds the first lines of a search.
-    async fn add(
-        &mut self,
-        visitor: &Visitor,
-        id: ApplicationId,
-        search: &LogSearch,
-    ) -> PageResult<()> {
+    async fn add(&mut self, visitor: &Visitor, id: ApplicationId, search: &LogSearch) -> PageResult<()> {
         let mut entries = visitor.search_logs(id, search).await?;
         let max = self.lines.len() + RESULTS_MAX as usize;
         while self.lines.len() < max {
@@ -133,10 +117,7 @@ pub(super) async fn download(
     let chunks = chunks.map(|lines| lines.into_iter().collect::<std::io::Result<String>>());
     let headers = [
         (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
-        (
-            CONTENT_DISPOSITION,
-            format!("attachment; filename=\"{name}.log\""),
-        ),
+        (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.log\"")),
     ];
     Ok((headers, Body::from_stream(chunks)).into_response())
 }

@@ -39,16 +39,9 @@ fn changes(mut scaled: ScaledType, rate: impl Fn(u64) -> u64, is_partial: bool) 
         let offered = rate(second).saturating_mul(noise) / 100;
         let capacity = u64::from(scaled.running).saturating_mul(50);
         let latency = Span(if offered > capacity { 2000 } else { 30 });
-        let demand = Demand {
-            requests: offered.min(capacity),
-            latency,
-            is_partial,
-            ..Demand::default()
-        };
+        let demand = Demand { requests: offered.min(capacity), latency, is_partial, ..Demand::default() };
         scaled.running = scaled.quantity;
-        if let Some((quantity, _)) =
-            scaler.decide(&scaled, demand, Timestamp(second.saturating_mul(1000)))
-        {
+        if let Some((quantity, _)) = scaler.decide(&scaled, demand, Timestamp(second.saturating_mul(1000))) {
             scaled.quantity = scaled.scale.clamp_quantity(quantity);
             changes.push((second, scaled.quantity));
         }
@@ -62,14 +55,9 @@ fn noisy_constant_demand_is_met_within_a_minute_and_never_oscillates() {
         for scaled in [scaled(Some(30), None), scaled(None, Some(Span(500)))] {
             let changes = changes(scaled, |_| rate, false);
 
-            let last_growth = changes
-                .windows(2)
-                .filter_map(|pair| pair.first().zip(pair.last()))
-                .rfind(|(a, b)| b.1 > a.1);
-            assert!(
-                last_growth.is_none_or(|(_, (second, _))| *second < 90),
-                "{rate}: {changes:?}"
-            );
+            let last_growth =
+                changes.windows(2).filter_map(|pair| pair.first().zip(pair.last())).rfind(|(a, b)| b.1 > a.1);
+            assert!(last_growth.is_none_or(|(_, (second, _))| *second < 90), "{rate}: {changes:?}");
             assert!(
                 u64::from(changes.last().map_or(1, |last| last.1)).saturating_mul(50) >= rate,
                 "{rate}: {changes:?}"
@@ -80,27 +68,16 @@ fn noisy_constant_demand_is_met_within_a_minute_and_never_oscillates() {
 
 #[test]
 fn a_type_shrinks_by_a_quarter_per_cooldown() {
-    let start = ScaledType {
-        quantity: 8,
-        running: 8,
-        ..scaled(Some(30), None)
-    };
+    let start = ScaledType { quantity: 8, running: 8, ..scaled(Some(30), None) };
 
     let changes = changes(start, |_| 0, false);
 
-    assert_eq!(
-        changes,
-        [(300, 6), (602, 4), (904, 3), (1206, 2), (1508, 1)]
-    );
+    assert_eq!(changes, [(300, 6), (602, 4), (904, 3), (1206, 2), (1508, 1)]);
 }
 
 #[test]
 fn a_type_does_not_shrink_while_a_node_is_silent() {
-    let start = ScaledType {
-        quantity: 8,
-        running: 8,
-        ..scaled(Some(30), None)
-    };
+    let start = ScaledType { quantity: 8, running: 8, ..scaled(Some(30), None) };
 
     assert_eq!(changes(start, |_| 0, true), []);
 }
@@ -112,13 +89,8 @@ fn last_worker_stays_until_its_running_task_has_ended() {
     worker.scale.url = Some("/tasks".to_owned());
 
     let decisions = [(0, 1), (900_000, 1), (902_000, 0), (1_202_000, 0)].map(|(ms, backlog)| {
-        let demand = Demand {
-            backlog,
-            ..Demand::default()
-        };
-        scaler
-            .decide(&worker, demand, Timestamp(ms))
-            .map(|one| one.0)
+        let demand = Demand { backlog, ..Demand::default() };
+        scaler.decide(&worker, demand, Timestamp(ms)).map(|one| one.0)
     });
 
     assert_eq!(decisions, [None, None, None, Some(0)]);

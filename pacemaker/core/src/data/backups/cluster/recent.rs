@@ -37,31 +37,16 @@ impl LogCommand for RecordRecentBackup {
 
     fn apply(&self, change: &mut Transition<'_>) -> Result<Outcome, Rejection> {
         let is_new = self.result.as_ref().is_ok_and(|backup| {
-            change.state.record_object(&BackupLocation::Bucket {
-                number: backup.bucket,
-                key: backup.object.clone(),
-            })
+            change.state.record_object(&BackupLocation::Bucket { number: backup.bucket, key: backup.object.clone() })
         });
         let backups = &mut change.state.cluster_backups;
         let recent = backups.recent.get_or_insert_default();
-        recent.failure = self
-            .result
-            .as_ref()
-            .err()
-            .map(|reason| truncate_message(reason));
+        recent.failure = self.result.as_ref().err().map(|reason| truncate_message(reason));
         if is_new && let Ok(backup) = &self.result {
-            recent.failure = (backup.missing > 0).then(|| {
-                format!(
-                    "it lacks {} packages that no pacemaker could provide",
-                    backup.missing
-                )
-            });
+            recent.failure = (backup.missing > 0)
+                .then(|| format!("it lacks {} packages that no pacemaker could provide", backup.missing));
             recent.saved = recent.saved.max(self.change);
-            if backups
-                .kept
-                .last()
-                .is_none_or(|scheduled| scheduled.at < backup.at)
-            {
+            if backups.kept.last().is_none_or(|scheduled| scheduled.at < backup.at) {
                 recent.kept.push(backup.clone());
             }
             recent.kept.drain(..recent.kept.len().saturating_sub(KEPT));
@@ -78,23 +63,12 @@ impl State {
         let backups = &self.cluster_backups;
         let (_, last) = backups.every.zip(backups.kept.last())?;
         // A restored cluster waits for its first backup, which follows when the restores of its data have ended.
-        let is_restoring = backups
-            .paused_until
-            .is_some_and(|until| now < until && last.at.after(INTERVAL_MIN) < until);
-        if is_restoring
-            || self.buckets.current != Some(last.bucket)
-            || !self.supports(Feature::RecentClusterBackups)
-        {
+        let is_restoring = backups.paused_until.is_some_and(|until| now < until && last.at.after(INTERVAL_MIN) < until);
+        if is_restoring || self.buckets.current != Some(last.bucket) || !self.supports(Feature::RecentClusterBackups) {
             return None;
         }
         let jobs = self.jobs.values().map(|record| record.generation);
-        let change = jobs
-            .chain(self.changes.back().map(|change| change.index))
-            .max()?;
-        backups
-            .recent
-            .as_ref()
-            .is_none_or(|recent| recent.saved < change)
-            .then_some(change)
+        let change = jobs.chain(self.changes.back().map(|change| change.index)).max()?;
+        backups.recent.as_ref().is_none_or(|recent| recent.saved < change).then_some(change)
     }
 }

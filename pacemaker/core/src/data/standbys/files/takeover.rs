@@ -58,8 +58,7 @@ impl LogCommand for TakeOver {
         let (owner, _) = state.owner_of_files(application, &self.service).ok()?;
         let (copy, at) = owner.file_standby.complete?;
         let (service, node) = (&self.service, state.describe_node(copy.node));
-        let text =
-            format!("let the standby of `{service}` on {node} take over, with the data from {at}");
+        let text = format!("let the standby of `{service}` on {node} take over, with the data from {at}");
         Some(AuditMessage::application(self.application, text))
     }
 
@@ -72,19 +71,12 @@ impl LogCommand for TakeOver {
         let (from, copy, _) = checked.map_err(|reason| RejectionCode::Invalid.with(reason))?;
         let (id, service) = (owner.id, service.clone());
         let blocked = state.wanted_backups().into_iter().filter(|due| {
-            due.application == id
-                || (due.application, &due.service) == (self.application, &self.service)
+            due.application == id || (due.application, &due.service) == (self.application, &self.service)
         });
         for due in blocked.collect::<Vec<_>>() {
             change.cancel_order(&due, "its standby took over");
         }
-        let moves = Move {
-            from,
-            to: copy.node,
-            has_arrived: false,
-            standby: Some(copy.number),
-            is_takeover: true,
-        };
+        let moves = Move { from, to: copy.node, has_arrived: false, standby: Some(copy.number), is_takeover: true };
         change.order_move(id, &service, moves);
         change.set_stage(id, &service, OrderStage::Holding);
         change.unassign_except(id, copy.node);
@@ -120,33 +112,21 @@ impl LogCommand for RecordRescue {
         let owner = change.state.find_application(id)?;
         // The backups of a server that runs from an image are files too, but it can have no copies.
         let served = owner.serves.clone().filter(|served| {
-            let server = change
-                .state
-                .image_server(served.application, &served.service);
+            let server = change.state.image_server(served.application, &served.service);
             server.is_some()
         });
         for directory in owner.directory_names().cloned().collect::<Vec<_>>() {
             let Some(&size) = self.sizes.get(&directory) else {
                 continue;
             };
-            let content = PackageReference {
-                size,
-                ..PackageReference::empty()
-            };
-            let location = BackupLocation::Beside {
-                order,
-                is_part: false,
-            };
+            let content = PackageReference { size, ..PackageReference::empty() };
+            let location = BackupLocation::Beside { order, is_part: false };
             let backups = match &served {
                 Some(served) => change.backups(served.application, &served.service),
                 None => change.backups(id, &directory),
             };
             if let Some(backups) = backups {
-                let name = format!(
-                    "{directory}-node{}-{}",
-                    self.from,
-                    backups.last.saturating_add(1)
-                );
+                let name = format!("{directory}-node{}-{}", self.from, backups.last.saturating_add(1));
                 backups.add(Backup {
                     expires,
                     reading: is_dated.then(|| BackupReadInfo::dated(Timestamp(order))),
@@ -164,10 +144,7 @@ impl LogCommand for RecordRescue {
 
 impl State {
     /// The node that is down, and the copy that can replace its files with its time. An error says why none can.
-    pub(super) fn check_takeover(
-        &self,
-        owner: &Application,
-    ) -> Result<(NodeId, NodeCopy, Timestamp), String> {
+    pub(super) fn check_takeover(&self, owner: &Application) -> Result<(NodeId, NodeCopy, Timestamp), String> {
         if owner.replication.is_some() {
             return Err("the standby of a PostgreSQL takes over by itself".to_owned());
         }
@@ -180,14 +157,10 @@ impl State {
             Err("it is being moved: wait, or abort its job, which `pm job list` shows".to_owned())
         } else if !self.is_silent(from) {
             let command = self.move_command(owner).unwrap_or_default();
-            Err(format!(
-                "{source} responds, so no write needs to be lost: run {command}"
-            ))
+            Err(format!("{source} responds, so no write needs to be lost: run {command}"))
         } else if self.is_being_emptied(copy.node) {
             let node = copy.node;
-            Err(format!(
-                "its standby is on {target}, which is drained: `pm node undrain {node}` lets it take over"
-            ))
+            Err(format!("its standby is on {target}, which is drained: `pm node undrain {node}` lets it take over"))
         } else if !self.can_take_files(owner, copy.node) {
             let node = copy.node;
             Err(format!(
@@ -205,9 +178,7 @@ impl State {
         self.waits_for_routers(index, reports).is_empty()
             && hearts.all(|node| {
                 let report = reports.hearts.get(&node.node.id);
-                report.is_some_and(|one| {
-                    one.report.assignment >= node.assignment_generation.min(index)
-                })
+                report.is_some_and(|one| one.report.assignment >= node.assignment_generation.min(index))
             })
     }
 
@@ -229,24 +200,17 @@ impl State {
         let Some(owner) = self.applications.get(&id) else {
             return Vec::new();
         };
-        let served = owner.serves.iter().filter(|served| {
-            self.image_server(served.application, &served.service)
-                .is_some()
-        });
+        let served =
+            owner.serves.iter().filter(|served| self.image_server(served.application, &served.service).is_some());
         let directories = owner.directory_names().map(|name| (id, name.clone()));
-        directories
-            .chain(served.map(|served| (served.application, served.service.clone())))
-            .collect()
+        directories.chain(served.map(|served| (served.application, served.service.clone()))).collect()
     }
 
     /// The numbers of the files that were set aside on a former primary.
     pub fn files_left_on(&self, id: ApplicationId, node: NodeId) -> BTreeSet<u64> {
         let services = self.services_of_files(id).into_iter();
-        let backups =
-            services.filter_map(|(application, service)| self.backups_of(application, &service));
-        let left = backups
-            .flat_map(|backups| &backups.kept)
-            .filter(|backup| backup.left_on == Some(node));
+        let backups = services.filter_map(|(application, service)| self.backups_of(application, &service));
+        let left = backups.flat_map(|backups| &backups.kept).filter(|backup| backup.left_on == Some(node));
         let numbers = left.filter_map(|backup| {
             let BackupLocation::Beside { order, .. } = backup.place else {
                 return None;
@@ -262,25 +226,15 @@ impl State {
         let number = *owner.file_standby.former.get(&from)?;
         let mut instances = self.instances_of_application(owner);
         let is_ready = !self.is_silent(from) && instances.all(|one| one.node != from);
-        Some((
-            self.node_of_steady_files(owner).filter(|_| is_ready)?,
-            number,
-        ))
+        Some((self.node_of_steady_files(owner).filter(|_| is_ready)?, number))
     }
 }
 
 impl Transition<'_> {
     /// Changes each list of backups that can name files next to the directories of an application.
-    pub(crate) fn update_set_aside(
-        &mut self,
-        id: ApplicationId,
-        update: impl Fn(&mut Vec<Backup>),
-    ) {
+    pub(crate) fn update_set_aside(&mut self, id: ApplicationId, update: impl Fn(&mut Vec<Backup>)) {
         for (application, service) in self.state.services_of_files(id) {
-            if let Some(backups) = self
-                .application(application)
-                .and_then(|owner| owner.backups.get_mut(&service))
-            {
+            if let Some(backups) = self.application(application).and_then(|owner| owner.backups.get_mut(&service)) {
                 update(&mut backups.kept);
             }
         }
@@ -291,11 +245,7 @@ impl Transition<'_> {
         let source = self.state.nodes.get(&moves.from);
         let has_source = self.state.is_node(moves.from);
         // The number of the old machine's files is the time before which they have all writes.
-        let copied = self
-            .state
-            .applications
-            .get(&id)
-            .and_then(|owner| Some(owner.file_standby.complete?.1));
+        let copied = self.state.applications.get(&id).and_then(|owner| Some(owner.file_standby.complete?.1));
         let known = source.and_then(|node| node.silent_since).max(copied);
         let written = match known {
             Some(at) if self.state.supports(Feature::SetAsideCopies) => at,
@@ -315,10 +265,7 @@ impl Transition<'_> {
         // A standby does not have what was set aside. That comes with the old machine's files.
         let is_awaited = has_source && self.state.supports(Feature::SetAsideCopies);
         self.update_set_aside(id, |kept| {
-            for backup in kept
-                .iter_mut()
-                .filter(|backup| is_awaited && !backup.is_stored())
-            {
+            for backup in kept.iter_mut().filter(|backup| is_awaited && !backup.is_stored()) {
                 backup.left_on.get_or_insert(moves.from);
             }
             kept.retain(Backup::outlives_live_data);
@@ -326,8 +273,7 @@ impl Transition<'_> {
         // The user has accepted that the old processes may still run. Those with a lease stop by themselves.
         let versions = self.state.versions_of(id);
         let old = versions.flat_map(|version| self.state.instances_of(version));
-        let old =
-            old.filter(|one| one.seen.state == InstanceState::Lost && !self.state.is_leased(one));
+        let old = old.filter(|one| one.seen.state == InstanceState::Lost && !self.state.is_leased(one));
         for instance in old.map(|one| one.id).collect::<Vec<_>>() {
             if let Some(instance) = self.instance(instance) {
                 instance.quiet = true;

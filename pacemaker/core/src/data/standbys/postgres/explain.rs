@@ -32,17 +32,19 @@ impl Pair<'_> {
             return self.server_problem("standby", standby);
         }
         if !self.record.is_wanted {
-            let mut retired = self.record.retired.iter().filter(|node| {
-                self.seen
-                    .status(**node)
-                    .is_none_or(|one| one.trouble.is_some())
-            });
+            let mut retired = self
+                .record
+                .retired
+                .iter()
+                .filter(|node| self.seen.status(**node).is_none_or(|one| one.trouble.is_some()));
             return retired.find_map(|node| self.server_problem("standby", *node));
         }
         let major = self.seen.status(self.primary)?.major?;
         self.candidate(major).is_none().then(|| match self.server.live_toolchain() {
             Some(toolchain) => format!("no other machine runs toolchains for {}: add one", toolchain.architecture),
-            None => format!("no other machine has PostgreSQL {major} with the same version of ICU: add one, or install it"),
+            None => {
+                format!("no other machine has PostgreSQL {major} with the same version of ICU: add one, or install it")
+            }
         })
     }
 
@@ -69,22 +71,15 @@ impl Pair<'_> {
             if node != self.primary && self.is_getting_programs(node) {
                 return None;
             }
-            let is_old = node == self.primary
-                && self.record.standby.is_none()
-                && !self.state.is_silent(node);
-            let advice = if is_old {
-                "; if an earlier version of `pm` started it, reboot its machine once"
-            } else {
-                ""
-            };
+            let is_old = node == self.primary && self.record.standby.is_none() && !self.state.is_silent(node);
+            let advice =
+                if is_old { "; if an earlier version of `pm` started it, reboot its machine once" } else { "" };
             return Some(format!("{server} does not respond to the leader{advice}"));
         };
         match (&status.trouble, status.stage) {
             (Some(reason), _) => Some(format!("{server} has a problem: {reason}")),
 
-            (None, ServerStage::Waiting) => {
-                Some(format!("{server} cannot stream from the primary"))
-            }
+            (None, ServerStage::Waiting) => Some(format!("{server} cannot stream from the primary")),
             (None, _) if self.seen.unhealthy_for(node) < START_GRACE => None,
             (None, _) => Some(format!("{server} is still starting")),
         }
@@ -97,10 +92,7 @@ impl State {
         let Some((record, primary)) = server.replication.as_deref().zip(server.data_node) else {
             return self.file_standby_view(server);
         };
-        let standby = match (
-            record.standby.map(|node| self.describe_node(node)),
-            record.phase,
-        ) {
+        let standby = match (record.standby.map(|node| self.describe_node(node)), record.phase) {
             _ if !record.is_wanted => "its standby is being removed".to_owned(),
             (None, _) => "has no standby yet".to_owned(),
             (Some(node), StandbyPhase::InSync) => format!("its standby on {node} is in sync"),
@@ -114,33 +106,18 @@ impl State {
             is_in_sync: record.successor().is_some(),
             at: None,
             awaits_takeover: false,
-            summary: format!(
-                "the primary is on {}, and {standby}",
-                self.describe_node(primary)
-            ),
+            summary: format!("the primary is on {}, and {standby}", self.describe_node(primary)),
             trouble: record.trouble.clone(),
         })
     }
 
     /// The lines of `pm why` about the standbys of an application's databases and files, or of a server.
     pub(crate) fn describe_standbys(&self, application: &Application) -> Vec<String> {
-        let owned = application
-            .servers
-            .values()
-            .filter_map(|id| self.applications.get(id));
+        let owned = application.servers.values().filter_map(|id| self.applications.get(id));
         let lines = owned.chain([application]).filter_map(|server| {
-            let StandbyView {
-                summary,
-                trouble: problem,
-                ..
-            } = self.standby_view(server)?;
-            let problem = problem
-                .map(|reason| format!("; {reason}"))
-                .unwrap_or_default();
-            Some(format!(
-                "`{}`: {summary}{problem}",
-                self.service_with_files(server.id)?.1
-            ))
+            let StandbyView { summary, trouble: problem, .. } = self.standby_view(server)?;
+            let problem = problem.map(|reason| format!("; {reason}")).unwrap_or_default();
+            Some(format!("`{}`: {summary}{problem}", self.service_with_files(server.id)?.1))
         });
         lines.collect()
     }
@@ -148,9 +125,7 @@ impl State {
     /// One sentence for each database that would not survive the loss of its primary, although it should.
     pub fn problems_of_standbys(&self) -> Vec<String> {
         let problems = self.applications.values().filter_map(|server| {
-            let view = self
-                .standby_view(server)
-                .filter(|view| !view.is_in_sync || view.trouble.is_some())?;
+            let view = self.standby_view(server).filter(|view| !view.is_in_sync || view.trouble.is_some())?;
             let served = server.wanted_standby().and(server.serves.as_ref())?;
             let reason = view.trouble.unwrap_or(view.summary);
             Some(format!(
@@ -169,27 +144,19 @@ impl State {
         let (service, primary) = (&served.service, self.describe_node(server.data_node?));
         let standby = || record.standby.map(|node| self.describe_node(node));
         let text = match &command.step {
-            ReplicationStep::Place(node) => format!(
-                "started a standby of `{service}` on {}",
-                self.describe_node(*node)
-            ),
+            ReplicationStep::Place(node) => {
+                format!("started a standby of `{service}` on {}", self.describe_node(*node))
+            }
             ReplicationStep::Confirm => {
                 format!("found the standby of `{service}` on {} in sync", standby()?)
             }
-            ReplicationStep::Unpair => format!(
-                "let `{service}` continue without its standby on {}",
-                standby()?
-            ),
+            ReplicationStep::Unpair => format!("let `{service}` continue without its standby on {}", standby()?),
             ReplicationStep::Promote(reason) => {
-                format!(
-                    "promoted the standby of `{service}` on {} in place of {primary}: {reason}",
-                    standby()?
-                )
+                format!("promoted the standby of `{service}` on {} in place of {primary}: {reason}", standby()?)
             }
-            ReplicationStep::Adopt(node, _) => format!(
-                "found the primary of `{service}` on {}",
-                self.describe_node(*node)
-            ),
+            ReplicationStep::Adopt(node, _) => {
+                format!("found the primary of `{service}` on {}", self.describe_node(*node))
+            }
             ReplicationStep::Pair
             | ReplicationStep::Forget(_)
             | ReplicationStep::EndMove(_)

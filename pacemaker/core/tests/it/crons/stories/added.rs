@@ -15,11 +15,7 @@ fn new_world() -> CronWorld {
 }
 
 fn add(application: ApplicationId, name: &str, runspec: &str) -> Command {
-    Command::AddCron(AddCron {
-        application,
-        instance_type: None,
-        spec: Box::new(cron(name, runspec)),
-    })
+    Command::AddCron(AddCron { application, instance_type: None, spec: Box::new(cron(name, runspec)) })
 }
 
 fn remove(application: ApplicationId, name: &str) -> Command {
@@ -56,10 +52,7 @@ fn added_cron_overrides_a_later_one_of_the_manifest_until_it_is_removed() {
     world.apply(&remove(application, "web/tick")).unwrap();
     world.run_for(MINUTE);
 
-    assert_eq!(
-        world.called_slots("tick"),
-        [START + 30 * SECOND + 3 * MINUTE]
-    );
+    assert_eq!(world.called_slots("tick"), [START + 30 * SECOND + 3 * MINUTE]);
     assert_eq!(world.runs(application, "tick").len(), 1);
 }
 

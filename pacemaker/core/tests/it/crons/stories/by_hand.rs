@@ -48,11 +48,7 @@ fn suspended_cron_runs_only_manually_and_resumes_at_the_next_slot() {
     let manual: Vec<bool> = world.calls.iter().map(|call| call.is_manual).collect();
     assert_eq!(manual, [false, true, false]);
     assert_eq!(world.calls[2].scheduled, Timestamp(first + 11 * MINUTE));
-    assert_eq!(
-        world.phases(application, "tick"),
-        [RunPhase::Succeeded; 3],
-        "nothing was missed"
-    );
+    assert_eq!(world.phases(application, "tick"), [RunPhase::Succeeded; 3], "nothing was missed");
 }
 
 #[test]

@@ -9,9 +9,7 @@ use pacemaker_core::records::crons::{RunPhase, SkipReason};
 #[test]
 fn concurrent_cron_requests_are_limited_per_application() {
     let mut world = CronWorld::new(1);
-    let crons = (0..100)
-        .map(|number| cron(&format!("c{number:02}"), "0 * * * *"))
-        .collect();
+    let crons = (0..100).map(|number| cron(&format!("c{number:02}"), "0 * * * *")).collect();
     world.deploy(&with_crons("many", crons));
     world.deploy(&with_crons("other", vec![cron("tick", "0 * * * *")]));
     world.duration = (5 * SECOND, 5 * SECOND);
@@ -123,9 +121,7 @@ fn slot_queued_under_a_fast_clock_still_counts_as_missed() {
 fn slot_still_queued_when_the_next_is_due_is_reported_as_skipped() {
     let mut world = CronWorld::new(1);
     let limit = usize::try_from(CRON_RUNNING_PER_APPLICATION).unwrap();
-    let mut crons: Vec<_> = (0..limit)
-        .map(|number| cron(&format!("c{number:02}"), "0 1 * * *"))
-        .collect();
+    let mut crons: Vec<_> = (0..limit).map(|number| cron(&format!("c{number:02}"), "0 1 * * *")).collect();
     crons.push(cron("tick", "0-4 1 * * *"));
     let application = world.deploy(&with_crons("many", crons));
     world.duration = (200 * SECOND, 200 * SECOND);

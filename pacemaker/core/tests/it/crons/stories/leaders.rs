@@ -52,11 +52,7 @@ fn retries_deliver_the_same_run_at_least_once() {
     world.kill_leader();
     world.run_for(MINUTE);
 
-    let attempts: Vec<_> = world
-        .calls
-        .iter()
-        .map(|call| (call.run, call.attempt))
-        .collect();
+    let attempts: Vec<_> = world.calls.iter().map(|call| (call.run, call.attempt)).collect();
     let run = world.calls[0].run;
     assert_eq!(attempts, [(run, 1), (run, 2)]);
     // The first request may have gone on until its timeout.
@@ -114,10 +110,7 @@ fn grant_that_reaches_a_leader_after_it_was_deposed_is_ignored() {
     let run = world.runs(application, "tick")[0].clone();
     assert_eq!((run.phase, run.attempts), (RunPhase::Running, 2));
     assert_eq!(world.state.cron_call(grants[0], deposed), None);
-    let current = CronGrant {
-        run: run.id,
-        attempt: 2,
-    };
+    let current = CronGrant { run: run.id, attempt: 2 };
     assert_eq!(world.state.cron_call(current, deposed), None);
     assert!(world.state.cron_call(current, world.leader).is_some());
     let reports = [1, 2].map(|attempt| CronReport {
@@ -130,10 +123,7 @@ fn grant_that_reaches_a_leader_after_it_was_deposed_is_ignored() {
         result: CronResult::Lost,
         words: "not sent".to_owned(),
     });
-    let command = Command::ReportCronRuns(ReportCronRuns {
-        runner: deposed,
-        reports: reports.to_vec(),
-    });
+    let command = Command::ReportCronRuns(ReportCronRuns { runner: deposed, reports: reports.to_vec() });
     let stale = vec![run.id; 2];
     let outcome = world.apply(&command);
     assert_eq!(outcome, Ok(Outcome::CronRunsReported { stale }));

@@ -18,21 +18,11 @@ fn lost_request_blocks_the_next_run_until_it_must_have_ended() {
     world.kill_leader();
     world.run_for(11 * MINUTE);
 
-    let calls: Vec<_> = world
-        .calls
-        .iter()
-        .map(|call| (call.sent, call.ends))
-        .collect();
-    assert!(
-        calls.windows(2).all(|pair| pair[0].1 <= pair[1].0),
-        "{calls:?}"
-    );
+    let calls: Vec<_> = world.calls.iter().map(|call| (call.sent, call.ends)).collect();
+    assert!(calls.windows(2).all(|pair| pair[0].1 <= pair[1].0), "{calls:?}");
     assert_eq!(calls.len(), 3);
     let phases = world.phases(application, "tick");
-    assert_eq!(
-        phases[..2],
-        [RunPhase::Lost, RunPhase::Skipped(SkipReason::Overlap)]
-    );
+    assert_eq!(phases[..2], [RunPhase::Lost, RunPhase::Skipped(SkipReason::Overlap)]);
 }
 
 #[test]
@@ -55,10 +45,7 @@ fn lost_request_is_not_replaced_while_it_may_still_be_running() {
     };
     assert!(first.ends <= second.sent, "{:?}", world.calls);
     let phases = world.phases(application, "tick");
-    assert_eq!(
-        phases[..2],
-        [RunPhase::Lost, RunPhase::Skipped(SkipReason::Overlap)]
-    );
+    assert_eq!(phases[..2], [RunPhase::Lost, RunPhase::Skipped(SkipReason::Overlap)]);
 }
 
 #[test]
@@ -147,18 +134,12 @@ fn stale_report_is_rejected_without_affecting_the_rest_of_its_batch() {
         report(2, CronResult::Failed),
     ];
 
-    let outcome = world.apply(&Command::ReportCronRuns(ReportCronRuns {
-        runner: world.leader,
-        reports,
-    }));
+    let outcome = world.apply(&Command::ReportCronRuns(ReportCronRuns { runner: world.leader, reports }));
 
     let stale = vec![run; 3];
     assert_eq!(outcome, Ok(Outcome::CronRunsReported { stale }));
     let run = &world.runs(application, "tick")[0];
-    assert_eq!(
-        (run.phase, run.attempts, run.status),
-        (RunPhase::Succeeded, 2, Some(200))
-    );
+    assert_eq!((run.phase, run.attempts, run.status), (RunPhase::Succeeded, 2, Some(200)));
 }
 
 #[test]

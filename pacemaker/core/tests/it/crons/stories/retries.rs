@@ -15,10 +15,7 @@ fn failed_attempts_are_retried_with_exponential_backoff() {
     world.run_for(HOUR + 30 * MINUTE);
 
     let sent: Vec<u64> = world.calls.iter().map(|call| call.sent.0).collect();
-    let delays: Vec<u64> = sent
-        .windows(2)
-        .map(|pair| (pair[1] - pair[0]) / SECOND)
-        .collect();
+    let delays: Vec<u64> = sent.windows(2).map(|pair| (pair[1] - pair[0]) / SECOND).collect();
     assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60]);
     let run = &world.runs(application, "tick")[0];
     assert_eq!((run.phase, run.attempts), (RunPhase::Failed, 9));
@@ -40,10 +37,7 @@ fn cron_that_fails_three_times_in_a_row_is_shown_until_it_succeeds() {
     assert_eq!(failing[0].0, application);
     assert_eq!(failing[0].1.cron, "web/tick");
     assert_eq!(failing[0].1.failures, 3);
-    let view = world
-        .state
-        .application_view(application, common::public_url::RouterPorts::plain(80))
-        .unwrap();
+    let view = world.state.application_view(application, common::public_url::RouterPorts::plain(80)).unwrap();
     assert_eq!(view.failing_crons, [failing[0].1.clone()]);
     world.failures = 0;
     world.run_for(MINUTE);

@@ -15,10 +15,7 @@ fn cron_fires_at_every_slot_after_its_release_becomes_current() {
     world.run_for(3 * MINUTE);
 
     let first = START + 30 * SECOND;
-    assert_eq!(
-        world.called_slots("tick"),
-        [first, first + MINUTE, first + 2 * MINUTE]
-    );
+    assert_eq!(world.called_slots("tick"), [first, first + MINUTE, first + 2 * MINUTE]);
     assert!(world.calls.iter().all(|call| call.sent == call.scheduled));
     assert_eq!(world.phases(application, "tick"), [RunPhase::Succeeded; 3]);
     let crons = world.state.crons(application, world.wall()).unwrap();
@@ -43,10 +40,7 @@ fn slots_missed_without_a_leader_share_one_record_and_the_schedule_resumes() {
     assert_eq!(runs[1].count, 179);
     assert_eq!(runs[1].scheduled, Timestamp(START + 90 * SECOND));
     let newest = START + 30 * SECOND + 3 * HOUR;
-    assert_eq!(
-        world.called_slots("tick"),
-        [newest, newest + MINUTE, newest + 2 * MINUTE]
-    );
+    assert_eq!(world.called_slots("tick"), [newest, newest + MINUTE, newest + 2 * MINUTE]);
 }
 
 #[test]
@@ -101,15 +95,9 @@ fn history_of_a_cron_is_bounded_and_paged() {
     assert_eq!(world.runs(application, "tick").len(), CRON_RUNS_KEPT);
     let tick = key("tick");
     let page = world.state.cron_runs(application, Some(&tick), None, 20);
-    let next = world
-        .state
-        .cron_runs(application, Some(&tick), Some(page[19].id), 100);
+    let next = world.state.cron_runs(application, Some(&tick), Some(page[19].id), 100);
     assert_eq!((page.len(), next.len()), (20, 30));
-    assert!(
-        page.iter()
-            .chain(&next)
-            .is_sorted_by(|one, next| one.id > next.id)
-    );
+    assert!(page.iter().chain(&next).is_sorted_by(|one, next| one.id > next.id));
     let all = world.state.cron_runs(application, None, None, 100);
     assert_eq!(all.len(), 53);
     assert_eq!(world.state.find_crons(application, "tick"), [tick]);

@@ -8,19 +8,13 @@ use pacemaker_core::records::crons::RunPhase;
 #[test]
 fn new_slots_go_to_the_new_release_and_none_is_lost_in_the_switch() {
     let mut world = CronWorld::new(1);
-    let spec = with_crons(
-        "hello",
-        vec![cron("tick", "* * * * *"), cron("old", "* * * * *")],
-    );
+    let spec = with_crons("hello", vec![cron("tick", "* * * * *"), cron("old", "* * * * *")]);
     let application = world.deploy(&spec);
     world.run_for(20 * SECOND);
     // A slot passes while the new version becomes current.
     world.sleep_for(15 * SECOND);
 
-    world.deploy(&with_crons(
-        "hello",
-        vec![cron("tick", "* * * * *"), cron("new", "* * * * *")],
-    ));
+    world.deploy(&with_crons("hello", vec![cron("tick", "* * * * *"), cron("new", "* * * * *")]));
     world.run_for(MINUTE);
 
     let first = START + 30 * SECOND;
@@ -28,13 +22,8 @@ fn new_slots_go_to_the_new_release_and_none_is_lost_in_the_switch() {
     assert!(world.calls.iter().all(|call| call.version.0 == 2));
     assert_eq!(world.called_slots("new"), [first + MINUTE]);
     assert_eq!(world.called_slots("old"), Vec::<u64>::new());
-    let names: Vec<String> = world
-        .state
-        .crons(application, world.wall())
-        .unwrap()
-        .iter()
-        .map(common::api::CronView::key)
-        .collect();
+    let names: Vec<String> =
+        world.state.crons(application, world.wall()).unwrap().iter().map(common::api::CronView::key).collect();
     assert_eq!(names, ["web/new", "web/tick"]);
 }
 
@@ -65,10 +54,7 @@ fn retries_removed_by_the_new_release_are_not_attempted() {
     world.failures = 1;
     world.run_for(HOUR - 20 * SECOND);
     let call_count = world.calls.len();
-    assert!(matches!(
-        world.phases(application, "tick")[..],
-        [RunPhase::Backoff { .. }]
-    ));
+    assert!(matches!(world.phases(application, "tick")[..], [RunPhase::Backoff { .. }]));
 
     tick.retries = 0;
     world.deploy(&with_crons("hello", vec![tick]));
@@ -139,11 +125,7 @@ fn crons_of_a_deleted_application_stop_firing_and_are_removed() {
     world.run_for(35 * SECOND);
     assert_eq!(world.phases(application, "tick"), [RunPhase::Running]);
 
-    world
-        .apply(&Command::DeleteApplication(DeleteApplication {
-            application,
-        }))
-        .unwrap();
+    world.apply(&Command::DeleteApplication(DeleteApplication { application })).unwrap();
     world.settle();
     assert!(world.state.applications().is_empty());
     world.run_for(5 * MINUTE);

@@ -41,14 +41,8 @@ impl Fixture {
         self.world.elect();
         self.seen = ServerNodeReports::default();
         lead_for(&mut self.world, 10_000);
-        assert_eq!(
-            self.streaming_round(ServerStage::Joinable),
-            Some(ReplicationStep::Pair)
-        );
-        assert_eq!(
-            self.streaming_round(ServerStage::InSync),
-            Some(ReplicationStep::Confirm)
-        );
+        assert_eq!(self.streaming_round(ServerStage::Joinable), Some(ReplicationStep::Pair));
+        assert_eq!(self.streaming_round(ServerStage::InSync), Some(ReplicationStep::Confirm));
         self.streaming_round(ServerStage::InSync)
     }
 
@@ -70,14 +64,8 @@ fn standby_is_updated_first_although_the_leader_changes_at_each_step() {
     for release in [2, 3] {
         let old = fixture.running_on(primary);
         fixture.begin_update();
-        assert_eq!(
-            fixture.streaming_round(ServerStage::InSync),
-            Some(ReplicationStep::UpdateStandby)
-        );
-        assert!(matches!(
-            fixture.catch_up(),
-            Some(ReplicationStep::Promote(_))
-        ));
+        assert_eq!(fixture.streaming_round(ServerStage::InSync), Some(ReplicationStep::UpdateStandby));
+        assert!(matches!(fixture.catch_up(), Some(ReplicationStep::Promote(_))));
         assert_eq!(fixture.running_on(primary).id, old.id);
         (primary, standby) = (standby, primary);
         let new = fixture.running_on(primary);
@@ -100,21 +88,11 @@ fn standby_that_does_not_start_returns_to_the_old_release() {
     fixture.begin_update();
     fixture.streaming_round(ServerStage::InSync);
 
-    fixture.round_with(
-        &[
-            (primary, ServerStage::Serving),
-            (standby, ServerStage::Waiting),
-        ],
-        |status| {
-            status.trouble = (!status.is_primary).then(|| "a library is missing".to_owned());
-        },
-    );
+    fixture.round_with(&[(primary, ServerStage::Serving), (standby, ServerStage::Waiting)], |status| {
+        status.trouble = (!status.is_primary).then(|| "a library is missing".to_owned());
+    });
 
-    assert!(
-        failure(&fixture.world)
-            .unwrap()
-            .contains("a library is missing")
-    );
+    assert!(failure(&fixture.world).unwrap().contains("a library is missing"));
     assert_eq!(fixture.catch_up(), None);
     assert_eq!(fixture.running_on(primary).id, old.id);
     assert_eq!(fixture.running_on(standby).subject, old.subject);
@@ -141,11 +119,7 @@ fn update_is_refused_until_the_standby_is_in_sync() {
 fn command_for_an_ended_version_removes_the_standby_and_adds_it_again() {
     let world = Fixture::paired().0.world;
     let postgres = Tool::of_runtime("paasmaker.server.postgres").unwrap();
-    let mut tool = ToolView {
-        name: postgres.name.to_owned(),
-        version: "9.6".to_owned(),
-        ..ToolView::default()
-    };
+    let mut tool = ToolView { name: postgres.name.to_owned(), version: "9.6".to_owned(), ..ToolView::default() };
 
     world.state.assess_tool(SERVER, &mut tool, world.now);
 

@@ -12,9 +12,7 @@ use common::repository::{FetchError, Fetched, ForgeAction, ForgeResult};
 use common::revision::Revision;
 use common::time::Span;
 use pacemaker_core::applications::FinishedLook;
-use pacemaker_core::command::{
-    Command, Deploy, RecordFetch, RenewRepositoryKeys, Rollback, WantFetch,
-};
+use pacemaker_core::command::{Command, Deploy, RecordFetch, RenewRepositoryKeys, Rollback, WantFetch};
 use pacemaker_core::records::repositories::{BRANCH, Watch};
 use pacemaker_core::records::settings::Sealed;
 use serde_json::json;
@@ -118,13 +116,7 @@ impl Project {
             Change::Skipped => (self.commits[parent].bug, index),
             Change::Elsewhere => (self.commits[parent].bug, self.commits[parent].files),
         };
-        self.commits.push(Commit {
-            parent,
-            change,
-            bug,
-            files,
-            has_ended: false,
-        });
+        self.commits.push(Commit { parent, change, bug, files, has_ended: false });
         self.head = index;
     }
 
@@ -142,13 +134,8 @@ impl Project {
     }
 
     fn want_fetch(&mut self, forge: Option<Forge>) {
-        let want = WantFetch {
-            application: self.application,
-            pull_request: BRANCH,
-            branch: None,
-            is_closed: false,
-            forge,
-        };
+        let want =
+            WantFetch { application: self.application, pull_request: BRANCH, branch: None, is_closed: false, forge };
         self.world.apply(&Command::WantFetch(want)).unwrap();
     }
 
@@ -185,11 +172,7 @@ impl Project {
                 Change::Broken => result.checks.add(&check("failure")),
             }
         }
-        FinishedLook {
-            began: state.applied(),
-            result,
-            least_wait: Span::seconds(30),
-        }
+        FinishedLook { began: state.applied(), result, least_wait: Span::seconds(30) }
     }
 
     /// Records a look. Only the verdict sees the later time, so that the nodes need not live through it.
@@ -214,17 +197,11 @@ impl Project {
         let (seed, last) = (self.seed, self.last_fetched);
         let is_undone = self.is_rolled_back && !self.is_live(last);
         let Some(index) = self.fetch() else { return };
-        assert!(
-            !is_undone || index != last,
-            "seed {seed}: a rollback was undone"
-        );
+        assert!(!is_undone || index != last, "seed {seed}: a rollback was undone");
         if self.waits_for_checks {
             let commit = self.commits[index];
             let is_accepted = commit.bug.is_none_or(|bug| self.accepted.contains(&bug));
-            assert!(
-                is_accepted,
-                "seed {seed}: failed code went live: {commit:?}"
-            );
+            assert!(is_accepted, "seed {seed}: failed code went live: {commit:?}");
             assert!(
                 commit.has_ended || commit.change != Change::Good,
                 "seed {seed}: a commit went live before its tests ended"
@@ -236,12 +213,8 @@ impl Project {
     fn fetch(&mut self) -> Option<usize> {
         let wanted = self.world.state.due_fetches().pop()?.wanted;
         let index = self.index_of(wanted.commit.as_deref());
-        let revision = Revision {
-            commit: index.to_string(),
-            author: String::new(),
-            subject: String::new(),
-            is_changed: false,
-        };
+        let revision =
+            Revision { commit: index.to_string(), author: String::new(), subject: String::new(), is_changed: false };
         let fails = self.failures_ahead > 0 && !self.is_live(index);
         if fails {
             self.failures_ahead -= 1;
@@ -308,23 +281,15 @@ impl Project {
 
     fn roll_back(&mut self) {
         let application = self.application;
-        if let Ok(outcome) = self
-            .world
-            .apply(&Command::Rollback(Rollback { application }))
-        {
+        if let Ok(outcome) = self.world.apply(&Command::Rollback(Rollback { application })) {
             self.world.finish(job_of(&outcome));
             self.is_rolled_back = true;
         }
     }
 
     fn renew_token(&mut self) {
-        let renew = RenewRepositoryKeys {
-            application: self.application,
-            secrets: Sealed("new".to_owned()),
-        };
-        self.world
-            .apply(&Command::RenewRepositoryKeys(renew))
-            .unwrap();
+        let renew = RenewRepositoryKeys { application: self.application, secrets: Sealed("new".to_owned()) };
+        self.world.apply(&Command::RenewRepositoryKeys(renew)).unwrap();
         self.is_token_revoked = false;
     }
 
@@ -389,12 +354,7 @@ fn failed_code_never_goes_live_and_the_status_explains_every_difference() {
         }
     }
 
-    for cause in [
-        HoldCause::FailedChecks,
-        HoldCause::FailedDeployment,
-        HoldCause::Rollback,
-        HoldCause::RefusedToken,
-    ] {
+    for cause in [HoldCause::FailedChecks, HoldCause::FailedDeployment, HoldCause::Rollback, HoldCause::RefusedToken] {
         assert!(causes.contains(&Some(cause)), "{cause:?} never came up");
     }
 }
@@ -467,17 +427,9 @@ fn renamed_repository_is_reported_once_its_old_address_fails() {
     look.result.error = Some(FetchError::new("not found"));
     project.end_look(&look, 0);
 
-    let held = project
-        .world
-        .state
-        .held_commit(project.application)
-        .unwrap();
+    let held = project.world.state.held_commit(project.application).unwrap();
     assert_eq!(held.cause, HoldCause::Renamed);
-    assert!(
-        held.next
-            .unwrap()
-            .contains(" --wait-for-checks --pull-requests`")
-    );
+    assert!(held.next.unwrap().contains(" --wait-for-checks --pull-requests`"));
 }
 
 #[test]
