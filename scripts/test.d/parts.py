@@ -1,4 +1,4 @@
-"""Runs `scripts/test --all` part by part, and remembers the results, so that it can continue after an interruption.
+"""Runs `scripts/test --all` or a part of it, and remembers the results, so that it can continue after an interruption.
 
 Usage: parts.py DIRECTORY (new | continue | PART) BUILD_OPTION... -- RUN_OPTION...
 """
@@ -15,7 +15,7 @@ from pathlib import Path
 
 from summary import Outcome, print_summary, read_report
 
-# Each part takes about 15 minutes on two slow cores. An interruption that leaves no report costs at most one part.
+# Each part takes about 15 minutes on two slow cores.
 PARTS = 8
 SLOWEST_SHOWN = 20
 INTERRUPTIONS = [signal.SIGHUP, signal.SIGINT, signal.SIGTERM]
@@ -71,7 +71,7 @@ def filtersets(tests: list[str]) -> list[str]:
     return [f"--filterset=binary_id(={program}) & ({' | '.join(names)})" for program, names in by_program.items()]
 
 
-def run_part(tests: list[str], options: list[str]) -> bool:
+def run_tests(tests: list[str], options: list[str]) -> bool:
     """Returns False if it was interrupted. Nextest then ends its tests, and still writes its report."""
     interruptions: list[int] = []
 
@@ -91,7 +91,7 @@ def run_part(tests: list[str], options: list[str]) -> bool:
 
 def print_times(journal: Journal) -> None:
     slowest = sorted(journal.outcomes.values(), key=lambda outcome: -outcome.seconds)[:SLOWEST_SHOWN]
-    print(f"\nThe parts have taken {journal.seconds / 60:.0f} minutes. The slowest tests, in seconds:")
+    print(f"\nThe tests have taken {journal.seconds / 60:.0f} minutes. The slowest tests, in seconds:")
     for outcome in slowest:
         print(f"  {outcome.seconds:5.0f}  {outcome.name}")
 
@@ -111,53 +111,50 @@ def print_result(journal: Journal, tests: list[str]) -> None:
     print_summary(outcomes, f", {without_result} without a result")
 
 
+def run_and_record(due: list[str], options: list[str], journal: Journal, journal_path: Path) -> None:
+    """Runs the tests in one go. With a run for each part, the cores would idle while each waits for its last test."""
+    # Earlier results must not stand in for tests that this run does not reach.
+    for test in due:
+        journal.outcomes.pop(test, None)
+    journal.write(journal_path)
+    report = journal_path.with_name("junit.xml")
+    report.unlink(missing_ok=True)
+    source = state_of_source()
+    started = time.monotonic()
+
+    is_finished = run_tests(due, options)
+
+    journal.seconds += time.monotonic() - started
+    for outcome in read_report(report) if report.exists() else []:
+        if is_finished or not outcome.was_signaled:
+            journal.add(outcome, source)
+    journal.write(journal_path)
+    if report.exists():
+        report.rename(report.with_name(f"run-{time.time_ns()}.xml"))
+
+
 def main(directory: Path, choice: str, options: list[str]) -> bool:
     """Returns True if all chosen tests have a result, and none has failed."""
     if choice not in ["new", "continue", *map(str, range(1, PARTS + 1))]:
         raise SystemExit(f"`{choice}` is not a part: choose one from 1 to {PARTS}")
-    numbers = [int(choice)] if choice.isdigit() else range(1, PARTS + 1)
     tests = list_tests(options[: options.index("--")])
     options.remove("--")
     # Tests with neighboring names cost about the same, so dealing them out gives parts of similar length.
-    parts = {number: tests[number - 1 :: PARTS] for number in numbers}
+    chosen = tests[int(choice) - 1 :: PARTS] if choice.isdigit() else tests
 
     directory.mkdir(parents=True, exist_ok=True)
     journal_path = directory / "journal.json"
     journal = Journal() if choice == "new" else Journal.read(journal_path)
-    journal.write(journal_path)
-    for old_report in directory.glob("part-*.xml") if choice == "new" else []:
+    for old_report in directory.glob("run-*.xml") if choice == "new" else []:
         old_report.unlink()
 
-    for number, part in parts.items():
-        due = [test for test in part if choice != "continue" or test not in journal.outcomes]
-        if not due:
-            continue
-        print(f"\nPart {number} of {PARTS}: {len(due)} tests", flush=True)
-        # Earlier results must not stand in for tests that this run does not reach.
-        for test in due:
-            journal.outcomes.pop(test, None)
-        journal.write(journal_path)
-        report = directory / "junit.xml"
-        report.unlink(missing_ok=True)
-        source = state_of_source()
-        started = time.monotonic()
+    if due := [test for test in chosen if choice != "continue" or test not in journal.outcomes]:
+        run_and_record(due, options, journal, journal_path)
 
-        is_finished = run_part(due, options)
-
-        journal.seconds += time.monotonic() - started
-        for outcome in read_report(report) if report.exists() else []:
-            if is_finished or not outcome.was_signaled:
-                journal.add(outcome, source)
-        journal.write(journal_path)
-        if report.exists():
-            report.rename(directory / f"part-{number}-{time.time_ns()}.xml")
-        if not is_finished:
-            break
-
-    print(f"\nThe time and output of each test: {directory}/part-*.xml")
+    print(f"\nThe time and output of each test: {directory}/run-*.xml")
     print_result(journal, tests)
-    chosen = [journal.outcomes.get(test) for part in parts.values() for test in part]
-    return all(outcome is not None and outcome.failure is None for outcome in chosen)
+    outcomes = [journal.outcomes.get(test) for test in chosen]
+    return all(outcome is not None and outcome.failure is None for outcome in outcomes)
 
 
 if __name__ == "__main__":

@@ -57,6 +57,7 @@ async fn interrupted_run_continues_and_repeats_no_test_that_has_a_result() -> Re
     let pid = first.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
     kill_process(pid.context("it runs")?, Signal::INT)?;
     let interrupted = PmOutput::from(first.wait_with_output().await?);
+
     fs::write(directory.join("go"), "")?;
     let one_part = PmOutput::from(parts(directory, "3").output().await?);
     let continued = PmOutput::from(parts(directory, "continue").output().await?);
